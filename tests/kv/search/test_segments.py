@@ -13,7 +13,7 @@ from balsadb.kv.protocol.limits import CURRENT, STEP_WORK
 from balsadb.kv.search import catalog, layout
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.segments.texts import HEADER, header_of, invert
-from balsadb.kv.search.words.tokenizers import ASCII, UNICODE
+from balsadb.kv.search.words.tokenizers import ASCII, UNICODE, term_of
 from balsadb.kv.store.pages import PAGE_BYTES, make_leaf
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.btree import Tree
@@ -69,7 +69,10 @@ class Library(Fed):
             self.delete(key)
         else:
             count = self.rng.choice([0, 1, 3, 3, 5, 5, 9, 9, 70])
-            self.write(key, [f"é{int(self.rng.paretovariate(0.3))}".encode() for _ in range(count)])
+            self.write(key, [self.word() for _ in range(count)])
+
+    def word(self):
+        return f"{self.rng.choice('eé')}{int(self.rng.paretovariate(0.3))}".encode()
 
     def restart(self):
         self.machine.restore(self.machine.store.base, self.checkpoint())
@@ -85,6 +88,7 @@ class Library(Fed):
     def stored_words(self):
         """Yield the key, position and term of every live posting."""
         index = self.index
+        known = {term_of(key) for keys in index.vocabulary(b"\0") for key in keys}
         for segment in index.texts.all():
             tail = list(index.texts.tail(segment))
             header = list(HEADER.iter_unpack(index.texts.header(segment) + header_of(tail)))
@@ -93,6 +97,7 @@ class Library(Fed):
             assert all(header[slot][1] == len(self.texts[key]) for slot, key in keys.items())
             unsealed = invert(tail, WorkMeter(), segment.sealed)
             for term, postings in [*index.texts.postings(segment, ALL_TERMS), *unsealed.items()]:
+                assert term in known
                 listed = index.texts.having(term)
                 assert listed is None or segment.number in listed
                 for (posting,) in struct.iter_unpack("<I", postings):
@@ -129,7 +134,7 @@ class Library(Fed):
         for key in list(self.texts):
             self.delete(key)
         self.settle()
-        assert {root.count for root in self.index._root.roots} == {0}
+        assert {root.count for root in self.index._root.roots} == {0} == set(self.index.words)
         self.do("FT.DROPINDEX i")
         assert (self.data(), self.machine.databases.total_size, self.machine.databases.kinds[0]) == (
             {},

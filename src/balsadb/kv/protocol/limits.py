@@ -113,7 +113,7 @@ class Limits:
     tail_words: int = 8_192
     """With this many texts or words, the tail of a segment is sealed."""
     chunk_bytes: int = 3_584
-    """The most bytes of postings that are stored together, unless they are those of one word."""
+    """The most bytes of postings or of the vocabulary in one chunk, unless they are those of one word."""
     listed_segments: int = 64
     """The most segments that the vocabulary lists for a word."""
 

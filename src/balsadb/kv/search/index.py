@@ -116,8 +116,8 @@ class Index:
 
     @property
     def words(self) -> tuple[int, int]:
-        """How many words all documents have, and how many distinct ones the fields have."""
-        return self._root.extra[layout.WORDS], max(len(self._vocabulary), len(self.texts.vocabulary.tree))
+        """How many words all documents have, and about how many distinct ones the fields have."""
+        return self._root.extra[layout.WORDS], max(len(self._vocabulary), self.texts.vocabulary.count)
 
     @property
     def last_number(self) -> int:
@@ -139,14 +139,14 @@ class Index:
         return (left[0] - 1) / (left[1] + 1) if left else None
 
     @property
-    def has_queued_segments(self) -> bool:
-        """Whether any segment waits for its merge or its compaction."""
-        return self._new_root.roots[layout.QUEUE].count > 0
+    def queued_segments(self) -> int:
+        """How many merges and compactions of segments are pending."""
+        return self._new_root.roots[layout.QUEUE].count
 
     @property
     def is_settled(self) -> bool:
         """Whether `maintain` has nothing to do."""
-        return self.conversion is None and not self.has_queued_segments
+        return self.conversion is None and not self.queued_segments
 
     @property
     def texts(self) -> Segments:
@@ -180,7 +180,7 @@ class Index:
     def maintain(self, work: int) -> bytes | None:
         """Merge, compact or convert for up to about `work`. Return any key whose text needs a new slot."""
         with self._changing():
-            if self.has_queued_segments:
+            if self.queued_segments:
                 number = SegmentWriter(self._space, self._root, self.tokenizer).advance(work)
             else:
                 number = self.old_words.advance()
@@ -343,10 +343,10 @@ class Index:
         return found
 
     def vocabulary(self, prefix: bytes) -> Iterator[list[bytes]]:
-        """Yield the vocabulary's keys with a prefix, some at a time. In a conversion, some come twice."""
-        for tree in self._vocabulary, Tree(self._space, self._new_root, layout.VOCABULARY):
-            for keys, _ in between(tree, prefix, end_of(prefix)) if tree else ():
-                yield keys
+        """Yield the vocabulary's keys with a prefix, some at a time. Some come more than once."""
+        for keys, _ in between(self._vocabulary, prefix, end_of(prefix)) if self._vocabulary else ():
+            yield keys
+        yield from self.texts.vocabulary.keys(prefix)
 
     def blocks(self, field: int) -> Iterator[tuple[int, int]]:
         """Yield the number and the bits of each block in which a field has vectors."""

@@ -9,7 +9,8 @@
 
 The first change at feature level 6 adds the trees for words (`kv.search.segments`):
 
-    VOCABULARY       `Tokenizer.vocabulary_key` of a word -> its segments
+    VOCABULARY       upper bound -> the `Tokenizer.vocabulary_key` of some words, and their segments
+    RECENT_WORDS     segment + such a key, until the segment is merged
     SEGMENTS         segment -> `Segment`, encoded
     HEADERS          segment -> the document number and the length of each sealed slot
     CHUNKS           segment + run + last term -> terms and their postings
@@ -27,9 +28,9 @@ from balsadb.kv.types.btree import Tree
 
 NUMBER_BYTES: Final = 8
 OLD_TREES: Final = 6
-_TREES: Final = 12
+_TREES: Final = 13
 NUMBERS, ROWS, ENTRIES, OLD_VOCABULARY, VECTORS, BLOCKS = range(OLD_TREES)
-VOCABULARY, SEGMENTS, HEADERS, CHUNKS, TAIL, QUEUE = range(OLD_TREES, _TREES)
+VOCABULARY, RECENT_WORDS, SEGMENTS, HEADERS, CHUNKS, TAIL, QUEUE = range(OLD_TREES, _TREES)
 
 # The places in `Collection.extra`.
 LAST_NUMBER: Final = 0
@@ -45,6 +46,8 @@ FAILURE: Final = 7
 """The last key that could not be indexed, and why; or empty."""
 UNCONVERTED: Final = 8
 """The first and the last document number that the conversion has yet to visit; empty once it has ended."""
+DISTINCT_WORDS: Final = 9
+"""The number of words in VOCABULARY."""
 
 
 def new_root(fields: int) -> Collection:
@@ -64,7 +67,7 @@ def add_segments(root: Collection, tokenizer: int) -> Collection:
     """Give a root what feature level 6 adds, and return it."""
     unconverted = [1, root.extra[LAST_NUMBER]] if root.roots[OLD_VOCABULARY].count else []
     root.roots += [empty_leaf() for _ in range(OLD_TREES, _TREES)]
-    root.extra += [tokenizer, 0, 0, [], unconverted]
+    root.extra += [tokenizer, 0, 0, [], unconverted, 0]
     root.measure()
     return root
 

@@ -10,7 +10,7 @@ from balsadb.kv.search.index import Index
 from balsadb.kv.search.rows import row_or_reason
 from balsadb.kv.search.schema import Schema
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.steps import ELEMENT_WORK, Step
+from balsadb.kv.state.steps import ELEMENT_WORK, Step, work_so_far
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.key_encoding import generation_of, keys_of
@@ -28,9 +28,11 @@ _WORD_BYTES: Final = 8
 """What a word of a new text is charged to the write budget."""
 _TERM_WORK: Final = 5
 """Looking up a word in the vocabulary, and its share of sealing."""
-_MAINTENANCE_FACTOR: Final = 4
-"""While segments are queued, to store a text also does this many times its own work for them. Each dead text
-causes at most one move, and the merging and deletion of two texts, so writers can't outrun compaction."""
+_MAINTENANCE_FACTOR: Final = 2
+_QUEUED_MAX: Final = 4
+"""For each queued segment up to this many, to store a text also does `_MAINTENANCE_FACTOR` times its own work
+for the queue. A dead text causes at most one move, and the merging and deletion of two texts, which is less.
+So writers can't outrun compaction."""
 
 
 def stored_document(space: RecordSpace, key: bytes, schema: Schema) -> Collection | None:
@@ -75,7 +77,7 @@ def _index_key(space: Keyspace, index: Index, key: bytes, *, moves: bool = False
 
     With `moves`, its text gets a new slot even if it is unchanged.
     """
-    before = _work_so_far(space)
+    before = work_so_far(space)
     space.meter.add(8)
     value = stored_document(space, key, index.schema)
     was_document, old = index.lookup(key)
@@ -88,32 +90,28 @@ def _index_key(space: Keyspace, index: Index, key: bytes, *, moves: bool = False
         space.spent += 2 * (len(key) + sum(map(len, row.terms)) + len(row.words)) + vectors
     index.update(key, (was_document, old), row, value is not None)
     size = 0 if value is None else len(value)
-    work = _work_so_far(space) - before + size // _PARSED_BYTES
+    work = work_so_far(space) - before + size // _PARSED_BYTES
     if row is not None and row.new_text is not None and row.text is not None:
         space.spent += _WORD_BYTES * row.text.weight
         work += _TERM_WORK * row.text.terms
-        return size, work, _MAINTENANCE_FACTOR * work
+        return size, work, _MAINTENANCE_FACTOR * min(index.queued_segments, _QUEUED_MAX) * work
     return size, work, 0
 
 
 def _keep_up(space: Keyspace, index: Index, owed: int) -> int:
     """Do a writer's share of merging and compaction, and return the work."""
     work = 0
-    while work < owed and index.has_queued_segments:
+    while work < owed and index.queued_segments:
         work += _maintain(space, index, owed - work)
     return work
 
 
 def _maintain(space: Keyspace, index: Index, work_max: int) -> int:
     """Do one piece of an index's merging, compaction or conversion, and return its work."""
-    before = _work_so_far(space)
+    before = work_so_far(space)
     key = index.maintain(min(work_max, space.limits.step_work))
-    work = ELEMENT_WORK + _work_so_far(space) - before
+    work = ELEMENT_WORK + work_so_far(space) - before
     return work if key is None else work + _index_key(space, index, key, moves=True)[1]
-
-
-def _work_so_far(space: Keyspace) -> int:
-    return space.looked + ELEMENT_WORK * space.elements
 
 
 def keys_from(space: RecordSpace, schema: Schema, first: bytes) -> Iterator[bytes]:

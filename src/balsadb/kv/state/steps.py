@@ -10,6 +10,7 @@ from typing import Final
 
 from balsadb.kv.protocol.features import Features
 from balsadb.kv.protocol.limits import STEP_WORK
+from balsadb.kv.store.database_view import RecordSpace
 
 _VISIT_WORK: Final = 10
 ELEMENT_WORK: Final = 32
@@ -22,6 +23,11 @@ FIELD_WORK: Final = 2 * ELEMENT_WORK
 """Deleting a hash field that has a TTL."""
 _UNIT_BYTES: Final = 256
 """Reading this many bytes of a record is one unit."""
+
+
+def work_so_far(space: RecordSpace) -> int:
+    """Return a counter that grows by the work of reading and changing B+-trees."""
+    return space.looked + ELEMENT_WORK * space.elements
 
 
 class Step:

@@ -66,7 +66,7 @@ class Segments:
         self._headers = Tree(space, root, layout.HEADERS)
         self._tail = Tree(space, root, layout.TAIL)
         self._runs = Runs(Tree(space, root, layout.CHUNKS))
-        self.vocabulary = Vocabulary(Tree(space, root, layout.VOCABULARY), tokenizer)
+        self.vocabulary = Vocabulary(space, root, tokenizer)
 
     def __len__(self) -> int:
         """Return the number of segments."""

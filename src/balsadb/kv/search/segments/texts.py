@@ -7,7 +7,6 @@ import sys
 from array import array
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from functools import partial
 from typing import Final
 
 import msgspec
@@ -113,7 +112,7 @@ def invert(
     for slot, text in enumerate(texts, first_slot):
         for prefix, position, joined in text.pieces:
             if prefix not in fields:
-                fields[prefix] = defaultdict(partial(array, "I"))
+                fields[prefix] = defaultdict(array("I").__copy__)
                 chosen[prefix] = {term[len(prefix) : -1] for term in wanted or () if term.startswith(prefix)}
                 meter.add(len(wanted or ()) // 16)
             postings = fields[prefix]

@@ -1,7 +1,8 @@
 """Changes the segments of an index.
 
 A text joins the tail of the open segment. A full tail is sealed as a run, and a full segment is closed. The
-queue then has the segment until its runs are merged, and again for its compaction once half of it is dead.
+queue then has the segment until its words are in the vocabulary and its runs are merged, and again for its
+compaction once half of it is dead.
 """
 
 from __future__ import annotations
@@ -15,7 +16,9 @@ from balsadb.kv.search.segments.reader import Segment, Segments
 from balsadb.kv.search.segments.texts import HEADER, SLOTS, TextBuilder, header_of, invert
 from balsadb.kv.search.terms import StoredText
 from balsadb.kv.search.words.stems import note_word
+from balsadb.kv.state.steps import work_so_far
 from balsadb.kv.types.btree import ABSENT, Tree
+from balsadb.kv.types.long_lists import SLICE_ITEMS
 
 _MERGE: Final = b"\0"
 _COMPACT: Final = b"\1"
@@ -42,8 +45,10 @@ class SegmentWriter(Segments):
             self._store(segment)
             segment = self._open()
         for prefix, counts in words.words.items():
-            for key in self.vocabulary.add(segment.name, prefix, counts):
-                note_word(self._space, self._root.collection_id, key)
+            distinct = list(counts)
+            for start in range(0, len(distinct), SLICE_ITEMS):
+                for key in self.vocabulary.add(segment.name, prefix, distinct[start : start + SLICE_ITEMS]):
+                    note_word(self._space, self._root.collection_id, key)
         slot = segment.slots
         self._tail.put(slot.to_bytes(2), _encode(text))
         segment.slots += 1
@@ -97,8 +102,7 @@ class SegmentWriter(Segments):
         if segment.sealed < segment.slots:
             segment.runs += segment.runs > 0  # an only run needs no merge
             self._seal(segment)
-        if segment.runs:
-            self._queue.add(_MERGE + segment.name)
+        self._queue.add(_MERGE + segment.name)
         self._root.extra[layout.OPEN_SEGMENT] += 1
 
     def advance(self, work: int) -> int | None:
@@ -114,8 +118,7 @@ class SegmentWriter(Segments):
             slot = (bits & -bits).bit_length() - 1
             return int(HEADER.unpack_from(self.header(segment), slot * HEADER.size)[0])
         elif terms := self._runs.pop(segment.run(0)):
-            for term in terms:
-                self.vocabulary.remove(segment.name, term)
+            self.vocabulary.remove(segment.name, terms)
         else:
             self._headers.pop(segment.name)
             self._segments.pop(segment.name)
@@ -123,6 +126,11 @@ class SegmentWriter(Segments):
         return None
 
     def _merge(self, segment: Segment, work: int) -> None:
+        work_max = work_so_far(self._space) + work
+        while self.vocabulary.move_recent(segment.name):
+            if work_so_far(self._space) >= work_max:
+                return
+        work = work_max - work_so_far(self._space)
         sources = [segment.run(number) for number in range(1, segment.runs + 1)]
         segment.unmerged = self._runs.merge(sources, segment.run(0), segment.unmerged, work) or b""
         if not segment.unmerged:
