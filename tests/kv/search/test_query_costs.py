@@ -6,9 +6,10 @@ from itertools import product
 
 import pytest
 
+from balsadb.kv.apply.read_view import ReadIsLong
 from balsadb.kv.protocol.limits import CURRENT
 from balsadb.kv.search import index, matching
-from balsadb.kv.search.evaluation import arrays, entries, evaluator, postings, scopes, sorting
+from balsadb.kv.search.evaluation import arrays, entries, evaluator, postings, scopes, segment_cache, sorting
 from kv.apply.test_acl import Ruled
 from kv.conftest import Fed, plain, words
 
@@ -38,6 +39,7 @@ def sizes():
 @pytest.fixture
 def cost(monkeypatch):
     """Returns the units of work of a read, and how many rows it has decoded."""
+    monkeypatch.setattr(segment_cache, "COPIED_WORDS", 0)
     decoded = []
     decode = index.decode_row
     monkeypatch.setattr(index, "decode_row", lambda data: decoded.append(1) or decode(data))
@@ -217,6 +219,59 @@ def test_scores_are_equal_however_an_index_is_stored(tiny):
         expected = fed.read(command)
         assert len(expected) > 1
         assert [plain(other.machine.read(command)) for other in others] == [expected] * 4, command
+
+
+QUESTION = search('"x y" | ru* | z', "NOCONTENT WITHSCORES LIMIT 0 99")
+
+
+def test_views_and_the_live_state_share_copies_while_segments_grow_and_merge(monkeypatch):
+    monkeypatch.setattr(segment_cache, "SEARCHES_BEFORE_COPY", 0)
+    monkeypatch.setattr(segment_cache, "BLOCK_TERMS", 2)
+    fed = with_texts(segment_texts=10, tail_texts=3)
+    uncached = with_texts(5)
+    views = []
+    for n in range(30):
+        for one in fed, uncached:
+            one.do(f"HSET {10 + n} t x,y,run{n}")
+        views.append((fed.machine.open_view(), plain(uncached.machine.read(QUESTION))))
+        for view, expected in views[:-7:-2]:
+            assert plain(view.read(QUESTION)) == expected
+    assert plain(views[0][0].read(QUESTION)) == views[0][1]
+
+
+def test_copies_spare_pages_and_stay_within_the_budget(pages_read):
+    fed = with_texts(segment_texts=4, chunk_bytes=1)
+    state = fed.machine.state
+
+    def pages():
+        for _ in range(4):
+            pages_read.clear()
+            fed.machine.read(QUESTION)
+        return len(pages_read)
+
+    state.budget.limit = 1
+    without_room = pages()
+    state.budget.limit = 2**30
+    assert pages() < without_room / 2
+    assert state.search_cache.segment_bytes == state.search_cache.shrink(2**30) > 0
+    pages()
+    fed.do("FT.DROPINDEX i")
+    assert state.search_cache.segment_bytes == 0
+
+
+def test_a_long_question_leaves_the_live_state_before_it_reads_a_word(sizes, pages_read, monkeypatch):
+    def leave(units, work):
+        raise ReadIsLong
+
+    machine = sizes[1].machine
+    machine.read(search("rare"))
+    monkeypatch.setattr(machine.meter, "on_offload", leave)
+    assert plain(machine.read(search("rare")))[0] == 40
+    pages_read.clear()
+    with pytest.raises(ReadIsLong):
+        machine.read(search("|".join(["common"] * 9)))
+    machine.abort_read()
+    assert not pages_read
 
 
 def test_without_numpy_only_words_are_refused():

@@ -47,7 +47,7 @@ class ReadView:
         space.read_seed = live.read_seed
         space.pass_time(live.log_time_ms, live.has_overdue)
         if live.has_overdue and live.databases.has_index:
-            self.store.due = live.store.due_entries(live.log_time_ms)
+            self.store.due = live.store.deadlines.all_due(live.log_time_ms)
         space.now_ms = live.now_ms
         space.observed.want(live.observed.tracking, False)
         space.observed.uses = None if live.observed.uses is None else []

@@ -17,6 +17,7 @@ Queries:
     scoring            BM25 and the other scores
     vectors            the nearest vectors
     matching           finds the documents: by their rows, or by `evaluation` with numpy (`numpy_import`)
+    estimates          moves a long search to a read view before it has worked
     visibility         what is hidden from a caller, and what is not indexed yet
 
 Replies:

@@ -73,7 +73,8 @@ class Expansion:
         )
 
         def candidates() -> Iterator[list[bytes]]:
-            yield from self._accented(exact)
+            if not (is_english and len(stemming) == len(self.fields) and exact.startswith(prefixes)):
+                yield from self._accented(exact)
             for field in sorted(stemming):
                 if is_english:
                     yield from (list(map(term_of, keys)) for keys in self._keys([field], prefixes))

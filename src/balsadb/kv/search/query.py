@@ -18,6 +18,7 @@ from typing import Final
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.search.arguments import search_error, unsupported
 from balsadb.kv.search.conditions import EVERYTHING, NOTHING, AllOf, AnyOf, Condition, Not, Optional
+from balsadb.kv.search.estimates import announce_words
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.options import QueryOptions, check_unlogged
 from balsadb.kv.search.scanner import NESTING_MAX, Scanner
@@ -80,6 +81,7 @@ class _Parser:
         self._fields = self._group_fields = options.fields
         """The fields of the words that come next, and those at the start of their parentheses."""
         self._words = WordParser(self._scanner, space, index, options)
+        self._unannounced = text
         self._clauses: list[VectorClause] = []
 
     def whole(self) -> Query:
@@ -211,4 +213,6 @@ class _Parser:
         if scanner.sees(WILDCARD):
             scanner.fail(NO_WILDCARDS)
         check_unlogged(self._space, b"a search by words")
+        announce_words(self._space, self._index, self._unannounced)
+        self._unannounced = b""
         return self._words.parse(fields)

@@ -14,6 +14,7 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.expiry_index import split_expiry_entry
 from balsadb.kv.store.key_encoding import generation_of
 from balsadb.kv.store.pages import HASH
+from balsadb.kv.store.store_view import StoreView
 from balsadb.kv.types.hashes import Hash, has_deadlines
 
 DUE_A_CANDIDATE: Final = 4
@@ -64,7 +65,10 @@ class Visibility:
         space = self.space
         if self._caller is not None:
             return None
-        due = space.store.due_entries(space.log_time_ms) if space.has_overdue else []
+        if not space.has_overdue:
+            return iter(())
+        store = space.store
+        due = store.due if isinstance(store, StoreView) else store.deadlines.all_due(space.log_time_ms)
         return None if due is None or len(due) > DUE_A_CANDIDATE * candidates else self._expired(due)
 
     def _expired(self, due: list[bytes]) -> Iterator[bytes]:

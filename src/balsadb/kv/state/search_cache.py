@@ -37,6 +37,10 @@ class SearchCache:
         """`views_opened` when a word was last added to any vocabulary."""
         self.files: SearchFiles | None = None
         """Set by a server."""
+        self.segments: dict[tuple[int, int, int], Any] = {}
+        """Copies of postings, by generation, index id and segment, the least recently used first."""
+        self.text_searches = 0
+        """How many searches have read segments."""
         self.cursors: dict[int, Any] = {}
         self.cursors_opened = 0
         self._changes: dict[object, list[tuple[int, object, object]]] = {}
@@ -58,6 +62,11 @@ class SearchCache:
         return sum([table.size for table in self.vectors.values()])
 
     @property
+    def segment_bytes(self) -> int:
+        """The memory of the copies of segments."""
+        return sum([copy.size for copy in self.segments.values()])
+
+    @property
     def cursor_bytes(self) -> int:
         """The memory of the results that cursors hold."""
         return sum([cursor.size for cursor in self.cursors.values()])
@@ -65,9 +74,11 @@ class SearchCache:
     def shrink(self, size: int) -> int:
         """Free about `size` bytes that can be derived again, and return how many were freed.
 
-        Vectors go first, then their rounded copies, then codes; each from the least recently used field on.
+        Segments go first, then vectors, their rounded copies and codes; the least recently used first.
         """
         freed = 0
+        while self.segments and freed < size:
+            freed += self.segments.pop(next(iter(self.segments))).size
         for table in self.vectors.values():
             freed += table.drop_vectors(size - freed)
         for table in self.vectors.values():
@@ -80,6 +91,8 @@ class SearchCache:
 
     def forget_index(self, id: int) -> None:
         """Free the memory of an index that is being dropped."""
+        for name in [name for name in self.segments if name[1] == id]:
+            del self.segments[name]
         self.stems = {name: table for name, table in self.stems.items() if name[1] != id}
         for name in [name for name in self.vectors if name[1] == id]:
             self.vectors.pop(name).close()

@@ -296,10 +296,6 @@ class CachedStore(Records):
             self.deadlines.drop(entry)
         self.buffer.changed_bytes += len(entry)
 
-    def due_entries(self, now_ms: int) -> list[bytes] | None:
-        """Return all entries of the expiry index that are due; None unless they are all in memory."""
-        return self.deadlines.all_due(now_ms)
-
     def clear(self) -> None:
         """Delete all keys without visiting them: the next checkpoint has a range deletion (rule S5)."""
         self.buffer.dropped_records += self.key_count.estimate

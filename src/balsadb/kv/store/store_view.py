@@ -43,7 +43,7 @@ class StoreView(CachedStore):
         self.may_warm = False
         """True while the node's cache may be changed."""
         self.due: list[bytes] | None = None
-        """The node's `due_entries` when the view was opened, if they were asked for."""
+        """The due entries of the node's expiry index when the view was opened, if they were asked for."""
         self._live = live
         self._live_changes = live.buffer.changes
         live.views.append(self.buffer.changes)
@@ -51,10 +51,6 @@ class StoreView(CachedStore):
     def peek(self, key: bytes) -> Cell | None:
         """Like `cell`."""
         return self.cell(key)
-
-    def due_entries(self, now_ms: int) -> list[bytes] | None:
-        """Return `due`, since a view has no expiry index of its own."""
-        return self.due
 
     def load(self, keys: list[bytes]) -> None:
         """Do nothing, since a snapshot is read key by key anyway."""

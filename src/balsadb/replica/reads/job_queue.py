@@ -157,7 +157,7 @@ class JobQueue:
         if self.jobs:
             self._stop_abandoned(now_ms)
         cache = self._machine.state.search_cache
-        if (self.jobs or cache.vectors or cache.stems) and self._memory.budget.room() < 0:
+        if (self.jobs or cache.vectors or cache.stems or cache.segments) and self._memory.budget.room() < 0:
             self._memory.relieve(self.jobs, now_ms)
 
     def _stop_abandoned(self, now_ms: int) -> None:

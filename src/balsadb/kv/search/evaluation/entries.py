@@ -10,11 +10,13 @@ from typing import Final
 import numpy as np
 
 from balsadb.kv.search.conditions import Source, Terms
+from balsadb.kv.search.estimates import announce
 from balsadb.kv.search.evaluation.arrays import Arrays, Found, Numbers, slices
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.layout import NUMBER_BYTES
 from balsadb.kv.search.schema import GEO, NUMERIC
 from balsadb.kv.search.terms import Row
+from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import end_of
 from balsadb.kv.store.pages import HASH
 from balsadb.kv.types.btree import ABSENT
@@ -24,6 +26,7 @@ ROW_ENTRIES: Final = 32
 LISTED_ENTRIES: Final = 1_024
 """This many entries are turned into an array at a time."""
 _ROWS_AT_ONCE: Final = 16
+_UNIT_ENTRIES: Final = 8
 _ROW_UNITS: Final = 4
 
 term_of: Final = itemgetter(slice(-NUMBER_BYTES))
@@ -42,7 +45,8 @@ def _unpacked(numbers: bytes | bytearray) -> Numbers:
 class Entries:
     """The stored documents of an index, for one search."""
 
-    def __init__(self, index: Index, arrays: Arrays) -> None:
+    def __init__(self, space: Keyspace, index: Index, arrays: Arrays) -> None:
+        self._space = space
         self.index = index
         self.arrays = arrays
         self._keys, self._rows, self.tree = index.document_trees
@@ -123,6 +127,8 @@ class Entries:
         return found
 
     def _pieces(self, terms: Terms) -> Iterator[Numbers]:
+        if terms.check is None:
+            announce(self._space, terms.count(self.index) // _UNIT_ENTRIES)
         packed = bytearray()
         for first, end in terms.ranges:
             for entries in self._passing(terms, self.tree.rank(first), self.tree.rank(end)):

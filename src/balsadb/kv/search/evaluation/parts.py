@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
-from itertools import groupby
+from collections.abc import Collection, Iterable, Iterator
+from itertools import chain, groupby
 from typing import Final, NamedTuple, TypeAlias
 
 import numpy as np
 
 from balsadb.kv.search.evaluation.arrays import Arrays, Numbers
-from balsadb.kv.search.segments.reader import Segment, Segments
+from balsadb.kv.search.evaluation.segment_cache import SegmentCache
+from balsadb.kv.search.segments.reader import Segment
 from balsadb.kv.search.segments.texts import HEADER, Text, header_of, invert
 from balsadb.kv.search.terms import FIELD_BYTES, GAP, WORD_END, Row
 from balsadb.kv.search.text_conditions import Word
@@ -20,6 +21,8 @@ from balsadb.kv.types.long_lists import SLICE_ITEMS, sort
 
 _INVERTED_BYTES: Final = 160
 """The memory of a term in an inverted text."""
+_LOOKUP_SEGMENTS: Final = 8
+"""Looking a segment up costs as much as listing this many."""
 
 Postings: TypeAlias = Iterable[tuple[bytes, bytes]]
 """Terms, of which only the field counts, and their packed postings."""
@@ -38,12 +41,11 @@ Part: TypeAlias = tuple[Slots, Postings]
 
 
 class _Inverted:
-    """Texts that are inverted for one search."""
+    """The tail, or a text that is not stored."""
 
-    def __init__(self, postings: dict[bytes, bytes], meter: WorkMeter) -> None:
-        meter.reserve(_INVERTED_BYTES * len(postings))
+    def __init__(self, terms: list[bytes], postings: dict[bytes, bytes], meter: WorkMeter) -> None:
+        self._terms = terms
         self._postings = postings
-        self._terms = sort(meter, list(postings))
         self._meter = meter
 
     def postings(self, word: Word) -> Postings:
@@ -52,15 +54,15 @@ class _Inverted:
 
 
 class StoredParts:
-    """The segments of an index, for the words of one query."""
+    """The segments of an index, for one search."""
 
-    def __init__(self, segments: Segments, words: list[Word], meter: WorkMeter) -> None:
-        self._segments = segments
-        self._words = words
+    def __init__(self, cache: SegmentCache, meter: WorkMeter) -> None:
+        self._cache = cache
+        self._segments = cache.segments
         self._meter = meter
         self._all: list[Segment] | None = None
         self._slots: dict[int, Slots] = {}
-        self._tail = _Inverted({}, meter)
+        self._tail = _Inverted([], {}, meter)
 
     def of(self, word: Word) -> Iterator[Part]:
         """Yield the segments that may have a word."""
@@ -71,52 +73,50 @@ class StoredParts:
         for span in word.ranges:
             if (having := self._segments.having(span[0]) if _is_term(span) else None) is None:
                 anywhere.append(span)
-            self._meter.add(1 + len(having or ()) // 16)
-            self._meter.reserve(8 * len(having or ()))
-            for number in having or ():
-                listed[number].append(span)
-        for segment in self._every() if anywhere else map(self._segments.get, sorted(listed)):
+                self._meter.add(1)
+            else:
+                self._meter.reserve(8 * len(having))
+                for number in having:
+                    listed[number].append(span)
+        for segment in self._chosen(None if anywhere else listed):
             if segment.live:
                 ranges = sorted(anywhere + listed[segment.number])
-                self._meter.add(1 + len(ranges) // 4)
                 yield self._open(segment), self._postings(segment, ranges, word)
 
-    def _every(self) -> list[Segment]:
+    def _chosen(self, numbers: Collection[int] | None) -> Iterable[Segment]:
+        """Return at least the live ones of some segments, or of all."""
+        if numbers is not None and len(numbers) * _LOOKUP_SEGMENTS < len(self._segments):
+            return map(self._segments.get, sorted(numbers))
         if self._all is None:
             self._all = list(self._segments.all())
-        return self._all
+            self._cache.forget_dead(self._all)
+        return [segment for segment in self._all if numbers is None or segment.number in numbers]
 
     def _open(self, segment: Segment) -> Slots:
         if (slots := self._slots.get(segment.number)) is None:
-            header = self._segments.header(segment)
+            header = self._cache.open(segment)
             if segment.sealed < segment.slots:
-                texts = list(self._segments.tail(segment))
-                header += header_of(texts)
-                self._tail = _Inverted(invert(texts, self._meter, segment.sealed, self._terms()), self._meter)
+                tail = self._cache.tail(segment)
+                header += tail.header
+                self._tail = _Inverted(tail.terms, tail.postings, self._meter)
+            self._meter.reserve(len(header))
             live = np.unpackbits(
                 np.frombuffer(segment.live, np.uint8), count=segment.slots, bitorder="little"
             )
             slots = self._slots[segment.number] = Slots(header, live.tobytes(), segment.position_bits)
         return slots
 
-    def _terms(self) -> set[bytes] | None:
-        """Return the terms of the query; None if it has a range of them."""
-        terms = set()
-        for word in self._words:
-            for span in word.ranges:
-                self._meter.add(1)
-                if not _is_term(span):
-                    return None
-                terms.add(span[0])
-        return terms
-
     def _postings(self, segment: Segment, ranges: list[Range], word: Word) -> Postings:
+        copied = self._cache.postings(segment, ranges) if word.check is None else None
+        sealed = self._stored(segment, ranges, word) if copied is None else copied
+        return chain(sealed, self._tail.postings(word)) if segment.sealed < segment.slots else sealed
+
+    def _stored(self, segment: Segment, ranges: list[Range], word: Word) -> Postings:
+        self._meter.add(1 + len(ranges) // 4)
         for term, postings in self._segments.postings(segment, ranges):
             self._meter.add(1)
             if word.check is None or word.check(term):
                 yield term, postings
-        if segment.sealed < segment.slots:
-            yield from self._tail.postings(word)
 
 
 def _is_term(span: Range) -> bool:
@@ -162,8 +162,10 @@ class RowParts:
                 self._add(HEADER.pack(number, *arrays.run(len(row.words), old.measure)), old)
             elif row.new_text is not None:
                 text: Text = row.new_text.finish(number)
-                arrays.meter.reserve(8 * text.length)
-                self._add(header_of([text]), _Inverted(invert([text], arrays.meter), arrays.meter))
+                arrays.meter.reserve(8 * text.length + _INVERTED_BYTES * row.new_text.terms)
+                postings = invert([text], arrays.meter)
+                terms = sort(arrays.meter, list(postings))
+                self._add(header_of([text]), _Inverted(terms, postings, arrays.meter))
 
     def _add(self, header: bytes, text: _OldText | _Inverted) -> None:
         self._texts.append((Slots(header, b"\1", 32), text))

@@ -61,13 +61,15 @@ class Window:
         """The work of a pass over it, in elements."""
         return self.postings + self.slots // 8
 
-    def _unpack(self, field: bytes) -> tuple[Numbers, Numbers]:
-        """Return the slot and the position of each posting of a field."""
+    def _unpack(self, field: bytes) -> tuple[Numbers, NDArray[Any], Any]:
+        """Return the slot of each posting of a field, the postings, and the bits of their positions."""
         datas, firsts, bits = zip(*self._fields[field], strict=True)
-        postings = np.frombuffer(b"".join(datas), "<u4").astype(np.int64)
-        counts = [len(data) // _POSTING_BYTES for data in datas]
-        shifts = bits[0] if len(set(bits)) == 1 else np.repeat(bits, counts)
-        return (postings >> shifts) + np.repeat(firsts, counts), postings & (1 << shifts) - 1
+        postings = np.frombuffer(b"".join(datas), "<u4")
+        counts = np.fromiter(map(len, datas), np.int64) // _POSTING_BYTES
+        shifts = np.int64(bits[0]) if len(set(bits)) == 1 else np.array(bits).repeat(counts)
+        slots = postings >> shifts
+        slots += np.array(firsts).repeat(counts)
+        return slots, postings, shifts
 
     def _live(self) -> NDArray[np.bool_]:
         return np.frombuffer(b"".join([part.live for part in self._parts]), np.bool_)
@@ -94,7 +96,8 @@ class Window:
         is_wanted = contains(among, numbers) & self._live()
         found = []
         for field in self._fields:
-            slots, positions = self._unpack(field)
+            slots, postings, shifts = self._unpack(field)
+            positions = postings & (1 << shifts) - 1
             kept = np.flatnonzero(is_wanted[slots])
             found.append(among.searchsorted(numbers[slots[kept]]) << _POSITION_BITS | positions[kept])
         return np.concatenate(found)

@@ -39,9 +39,9 @@ class Scope(Protocol):
 class StoredScope:
     """The stored rows. Those that are not converted seem to have no words."""
 
-    def __init__(self, entries: Entries, words: list[Word]) -> None:
+    def __init__(self, entries: Entries, parts: StoredParts) -> None:
         self._entries = entries
-        self._parts = StoredParts(entries.index.texts, words, entries.arrays.meter)
+        self._parts = parts
 
     def everything(self) -> Numbers:
         """Return their numbers."""

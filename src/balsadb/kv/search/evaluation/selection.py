@@ -13,7 +13,9 @@ from balsadb.kv.search.evaluation.arrays import NO_NUMBERS, Arrays, Numbers, pla
 from balsadb.kv.search.evaluation.entries import Entries
 from balsadb.kv.search.evaluation.evaluator import Evaluator
 from balsadb.kv.search.evaluation.matches import AllBut, Counted, Matches
+from balsadb.kv.search.evaluation.parts import StoredParts
 from balsadb.kv.search.evaluation.scopes import StoredScope, batches
+from balsadb.kv.search.evaluation.segment_cache import SegmentCache
 from balsadb.kv.search.evaluation.sorting import FieldOrder
 from balsadb.kv.search.evaluation.unconverted import Unconverted
 from balsadb.kv.search.index import Index
@@ -33,13 +35,14 @@ class Selection(Source):
         self._visibility = visibility
         self._index = index = visibility.index
         self._arrays = arrays = Arrays(visibility.space.meter)
-        self._entries = entries = Entries(index, arrays)
+        self._entries = entries = Entries(visibility.space, index, arrays)
         self._condition = query.condition
         self._among = None if visibility.keys is None else entries.of_keys(iter(visibility.keys))
         words = words_among(query.condition, arrays.meter)
         self._unconverted = Unconverted(entries, query.condition, words, self._among)
         self._scorer = query.scorer if is_scored and words and query.scorer.counts_words else None
-        self._evaluator = Evaluator(StoredScope(entries, words), index, arrays, self._scorer)
+        parts = StoredParts(SegmentCache(visibility.space, index), arrays.meter)
+        self._evaluator = Evaluator(StoredScope(entries, parts), index, arrays, self._scorer)
         self._stored: Matches | None = None
         if self._scorer is not None and (self._unconverted.may_exist or not visibility.is_all_stored):
             self._gather_statistics(self._scorer, words)

@@ -99,6 +99,10 @@ class Segments:
             unmerged = ((max(first, segment.unmerged), end) for first, end in ranges)
             yield from self._runs.read(segment.run(run), unmerged)
 
+    def whole_run(self, segment: Segment, number: int) -> Iterator[tuple[bytes, bytes]]:
+        """Yield all terms of a run with their postings. The segment must not be in the middle of a merge."""
+        return self._runs.read(segment.run(number), [(b"", b"\xff")])
+
     def tail(self, segment: Segment, first_slot: int = 0) -> Iterator[Text]:
         """Yield the texts of the unsealed slots from `first_slot` on, live or not."""
         first = max(first_slot, segment.sealed)

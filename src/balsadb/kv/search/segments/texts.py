@@ -23,8 +23,6 @@ _END: Final = b"\0"
 _PIECE_WORDS: Final = 1_024
 _WORD_BYTES: Final = 16
 """Longer words count as several in a text's weight."""
-_SEARCHED_MAX: Final = 8
-"""Up to this many words, to search a piece for each is quicker than to split it."""
 
 
 class Text(msgspec.Struct, array_like=True, gc=False):
@@ -103,27 +101,18 @@ def header_of(texts: Iterable[Text]) -> bytes:
     return b"".join([HEADER.pack(text.number, text.length, text.peak) for text in texts])
 
 
-def invert(
-    texts: Iterable[Text], meter: WorkMeter, first_slot: int = 0, wanted: set[bytes] | None = None
-) -> dict[bytes, bytes]:
-    """Return the postings of all terms, or of the `wanted` ones, for texts in consecutive slots."""
+def invert(texts: Iterable[Text], meter: WorkMeter, first_slot: int = 0) -> dict[bytes, bytes]:
+    """Return the postings of all terms, for texts in consecutive slots."""
     fields: dict[bytes, defaultdict[bytes, array[int]]] = {}
-    chosen: dict[bytes, set[bytes]] = {}
     for slot, text in enumerate(texts, first_slot):
         for prefix, position, joined in text.pieces:
             if prefix not in fields:
                 fields[prefix] = defaultdict(array("I").__copy__)
-                chosen[prefix] = {term[len(prefix) : -1] for term in wanted or () if term.startswith(prefix)}
-                meter.add(len(wanted or ()) // 16)
             postings = fields[prefix]
             first = slot << POSITION_BITS | position
-            if wanted is None:
-                for posting, word in enumerate(joined.split(_END), first):
-                    postings[word].append(posting)
-                meter.add(1 + len(joined) // 64)
-            else:
-                _add_chosen(postings, first, joined, chosen[prefix])
-                meter.add(1 + len(joined) // 256)
+            for posting, word in enumerate(joined.split(_END), first):
+                postings[word].append(posting)
+            meter.add(1 + len(joined) // 64)
     inverted = {}
     for prefix, postings in fields.items():
         while postings:
@@ -134,10 +123,3 @@ def invert(
             if len(postings) % 256 == 255:
                 meter.add(64)
     return inverted
-
-
-def _add_chosen(postings: dict[bytes, array[int]], first: int, joined: bytes, chosen: set[bytes]) -> None:
-    if len(chosen) > _SEARCHED_MAX or any(map(joined.__contains__, chosen)):
-        for posting, word in enumerate(joined.split(_END), first):
-            if word in chosen:
-                postings[word].append(posting)
