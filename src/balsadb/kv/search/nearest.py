@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from heapq import merge
-from itertools import islice
+from itertools import chain, islice
 from operator import itemgetter
 from typing import Final, NamedTuple
 
@@ -16,6 +16,8 @@ from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import sort
 
 _ROW_UNITS: Final = 16
+_LOADED_ROWS: Final = 16
+"""The rows of this many of the nearest are read from disk at once."""
 _GROWTH: Final = 4
 """Each round looks at this many times as many vectors."""
 
@@ -60,7 +62,9 @@ def _stored(index: Index, nearest: Nearest, filter: Filter, meter: WorkMeter) ->
         if source is not None and among is None and not is_broad:
             among = source.numbers(index)
         found, is_all = search.nearest(count, among)
-        for number, distance in found:
+        first = list(islice(found, min(nearest.count, _LOADED_ROWS)))
+        index.load_rows([number for number, _ in first])
+        for number, distance in chain(first, found):
             meter.add(_ROW_UNITS)
             if number not in seen:
                 seen.add(number)

@@ -12,11 +12,25 @@ from balsadb.kv.store.work_meter import WorkMeter
 
 NEIGHBOURS: Final = 10
 _QUERIES: Final = 100
-_RECALL: Final = 0.98
-_CLUSTER_RECALL: Final = 0.99
 _RESCORED_MIN: Final = 200
 _RESCORED_SHARE: Final = 40
 """Codes are not used if more than one of this many vectors would have to be rescored."""
+
+
+class _Aim(NamedTuple):
+    """A stage should keep `recall` of the nearest vectors. Beyond `quick` vectors, `recall_min` is enough."""
+
+    recall: float
+    quick: int
+    recall_min: float
+
+    def needed(self, ranks: list[int], scale: float) -> int:
+        least, most = np.quantile(ranks, [self.recall_min, self.recall]) * scale
+        return int(max(least, min(most, self.quick)))
+
+
+_COMPARING: Final = _Aim(0.985, 150_000, 0.9)
+_RESCORING: Final = _Aim(0.98, 600, 0.95)
 
 
 class Effort(NamedTuple):
@@ -78,10 +92,11 @@ def measure(codebook: Codebook, sample: list[Array], count: int, meter: WorkMete
         ranks += np.cumsum(np.bincount(bits))[bits[others]].tolist()
         ranking = codebook.ranking(query)
         depths += np.cumsum(sizes[ranking])[ranking.argsort()[clusters[others]]].tolist()
-    # Among more vectors the nearest are nearer, so the effort grows more slowly than the vectors.
+    # Among more vectors the nearest are nearer, so the candidates grow more slowly than the vectors. The
+    # share of the clusters does not fall like that, since the centroids fit the sample better than the rest.
     growth = count / len(clusters)
-    rescored = int(np.quantile(ranks, _RECALL) * growth**0.5)
-    if rescored > count // _RESCORED_SHARE:
+    if int(np.quantile(ranks, _RESCORING.recall) * growth**0.5) > count // _RESCORED_SHARE:
         return None
-    compared = int(np.quantile(depths, _CLUSTER_RECALL) * growth**0.75)
-    return Effort(compared, max(_RESCORED_MIN, rescored), max(0, int(np.quantile(margins, _RECALL))))
+    rescored = max(_RESCORED_MIN, _RESCORING.needed(ranks, growth**0.5))
+    margin = max(0, int(np.quantile(margins, _RESCORING.recall)))
+    return Effort(_COMPARING.needed(depths, growth), rescored, margin)

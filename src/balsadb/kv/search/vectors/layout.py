@@ -10,6 +10,7 @@ from balsadb.kv.search.vectors.block import Block
 from balsadb.kv.search.vectors.calibration import Calibration
 from balsadb.kv.search.vectors.directory import Directory
 from balsadb.kv.search.vectors.distances import Array, joined
+from balsadb.kv.store.work_meter import WorkMeter
 
 
 class Layout:
@@ -21,6 +22,7 @@ class Layout:
         bitmaps: dict[int, int],
         directory: Directory,
         calibration: Calibration | None,
+        meter: WorkMeter,
     ) -> None:
         self.bitmaps = bitmaps
         self.directory = directory
@@ -41,6 +43,7 @@ class Layout:
         self.alive = np.zeros(end, bool)
         """Whether the vector at each place is in the index."""
         for start, block in placed.items():
+            meter.add(1)
             self.alive[start : start + len(block.slots)] = block.among(bitmaps[block.number])
         self.count = int(np.count_nonzero(self.alive))
 

@@ -56,8 +56,9 @@ def current_layout(loader: Loader) -> Layout:
     if is_final:
         _renew_directory(loader, blocks[:-1], lacking_max)  # each new vector replaces the last block
     loader.meter.reserve(count)
-    layout = Layout(blocks, bitmaps, table.directory, calibration if is_approximate else None)
-    if is_final and table.calibration is calibration and all(map(table.has, blocks)):
+    layout = Layout(blocks, bitmaps, table.directory, calibration if is_approximate else None, loader.meter)
+    is_current = table.calibration is calibration and table.directory is layout.directory
+    if is_final and is_current and all(map(table.has, blocks)):
         table.latest = version, layout
     may_save = is_approximate and calibration and calibration.codebook and len(table.blocks) >= len(blocks)
     if may_save and table.unsaved > lacking_max:
