@@ -19,6 +19,8 @@ from balsadb.kv.store.key_encoding import Range, end_of
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import SLICE_ITEMS, sort
 
+FEW_SEGMENTS: Final = 48
+"""If most of so many are read anyway, to try a term in each is cheaper than to ask the vocabulary."""
 _INVERTED_BYTES: Final = 160
 """The memory of a term in an inverted text."""
 _LOOKUP_SEGMENTS: Final = 8
@@ -70,8 +72,12 @@ class StoredParts:
             return
         anywhere: list[Range] = []
         listed: defaultdict[int, list[Range]] = defaultdict(list)
+        count = len(self._segments)
         for span in word.ranges:
-            if (having := self._segments.having(span[0]) if _is_term(span) else None) is None:
+            is_common = count <= FEW_SEGMENTS and 2 * len(listed) > count
+            if (
+                having := self._segments.having(span[0]) if _is_term(span) and not is_common else None
+            ) is None:
                 anywhere.append(span)
                 self._meter.add(1)
             else:
