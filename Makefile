@@ -200,6 +200,7 @@ mutants: $(TEST)
 
 # Runs the newest versions of popular Redis applications on a cluster and on Redis. NAMES="rq celery" selects some,
 # and PACKAGES="celery==5.3.* redis==4.6.*" installs other versions. NAMES=--shard runs them in a shard.
+# Three of the programs need Node.js and npm.
 programs: $(TOOLS)
 	$(BIN)/uv venv --quiet --allow-existing --python $(BIN)/python $(PROGRAMS)
 	$(BIN)/uv pip install --quiet --upgrade --python $(PROGRAMS)/bin/python -e '.[programs]' $(PACKAGES)
@@ -264,6 +265,8 @@ bench: $(NATIVE_READY) $(VENV)/.with-bench
 	$(NATIVE)/bin/python benchmarks/page.py --plain $(BIN)/python
 	$(NATIVE)/bin/python benchmarks/spreading.py
 	$(NATIVE)/bin/python benchmarks/documents.py
+	$(NATIVE)/bin/python benchmarks/text.py $(if $(PGVECTOR),--postgres $(PGVECTOR))
+	$(NATIVE)/bin/python benchmarks/text.py --million
 	$(NATIVE)/bin/python benchmarks/vectors.py $(if $(PGVECTOR),--postgres $(PGVECTOR))
 
 # Mixes of heavy readers for MINUTES (default 20), which must neither stall a node nor exhaust its memory. SEED=n repeats
