@@ -123,10 +123,20 @@ class LeaseLost(ClientError):
     """The lease on a lock, a job or a similar resource has expired, and another client may hold it."""
 
 
+_WITH_CODE = {
+    "Index already exists": "ERR Index already exists",
+    "Alias already exists": "ERR Alias already exists",
+    "Alias does not exist": "ERR Alias does not exist",
+    "Unknown index name": "ERR Unknown index name: no such index",
+}
+"""The errors that a node sends without a code from feature level 6 on. Programs keep seeing the old words."""
+
+
 class CommandError(ClientError):
     """The server replied with an error. `code` is the first word of the reply, such as WRONGTYPE."""
 
     def __init__(self, message: str) -> None:
+        message = _WITH_CODE.get(message, message)
         self.code = message.split(" ", 1)[0]
         super().__init__(message)
 

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -38,6 +39,17 @@ def running(*module: str) -> Iterator[subprocess.Popen[bytes]]:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(worker.pid, signal.SIGKILL)
         worker.wait()
+
+
+def run_node(script: str, *packages: str) -> None:
+    """Run a script of `node/` with the newest versions of some packages, which npm installs into build/."""
+    here = Path(__file__).parent
+    directory = here.parents[1] / "build/programs" / script
+    subprocess.run(
+        ["npm", "install", "--no-audit", "--no-fund", "--prefix", directory, *packages], check=True
+    )
+    environment = {**os.environ, "REDIS_URL": URL, "NODE_PATH": str(directory / "node_modules")}
+    subprocess.run(["node", here / "node" / f"{script}.js"], env=environment, check=True, timeout=60)
 
 
 def eventually(probe: Callable[[], Any], seconds: float = 20) -> Any:

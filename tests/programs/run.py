@@ -33,7 +33,7 @@ OF_INDEPENDENT_KEYS = ["caches", "django", "django_redis", "flask_caching", "fla
 """The programs that run in a spread database."""
 OF_MODULES = {
     *("checkpoint_conformance", "json", "langchain", "langgraph", "langgraph_store"),
-    *("redis_om", "redisvl", "search"),
+    *("langchain_js", "node_search", "redis_om", "redis_om_node", "redisvl", "search"),
 }
 """The programs that a Redis without modules can't run."""
 SECONDS_MAX = 90

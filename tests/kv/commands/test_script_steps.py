@@ -2,7 +2,8 @@
 
 `steps/level_3.txt` has the numbers of release 0.3.0, `steps/level_4.txt` those of 0.4.0, and
 `steps/level_5.txt` those of the commands that 0.5.0 has added. The numbers of a released level never change.
-Level 5 also has those of level 4, and runs the two commands that it refused. Level 6 has those of 5.
+Level 5 also has those of level 4, and runs the two commands that it refused. Level 6 has those of 5,
+except in the commands of search.
 """
 
 from __future__ import annotations

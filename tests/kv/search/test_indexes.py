@@ -231,8 +231,8 @@ def test_aliases_alter_and_drop(shop):
     )
     assert find(shop, "@p:{10}", index="now") == "a"
     assert shop.batch("FT.ALIASADD now all", "FT.CREATE now SCHEMA a TAG", "FT.ALIASUPDATE now all") == [
-        "-ERR Alias already exists",
-        "-ERR Index already exists",
+        "-Alias already exists",
+        "-Index already exists",
         "+OK",
     ]
     assert find(shop, "@tags:{red}", index="now") == "abother"

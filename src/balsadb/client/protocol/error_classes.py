@@ -61,6 +61,10 @@ _BY_CODE: Final = {
     b"OOM": ErrorClass.ANSWERED,
     b"NOSCRIPT": ErrorClass.ANSWERED,
     b"EXECABORT": ErrorClass.ANSWERED,
+    # Some errors of the FT commands have no code, as in Redis Stack.
+    b"Index": ErrorClass.ANSWERED,
+    b"Alias": ErrorClass.ANSWERED,
+    b"Unknown": ErrorClass.ANSWERED,
 }
 
 _BY_BEGINNING: Final = (

@@ -17,7 +17,7 @@ from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, SetReply
 from balsadb.kv.search import catalog
 from balsadb.kv.search.aggregation.cursors import delete_cursor, read_cursor
 from balsadb.kv.search.aggregation.pipeline import Aggregation
-from balsadb.kv.search.arguments import Arguments, search_error
+from balsadb.kv.search.arguments import Arguments, search_error, unsupported
 from balsadb.kv.search.catalog import Definition
 from balsadb.kv.search.description import describe
 from balsadb.kv.search.index import Index, create_index
@@ -34,6 +34,13 @@ _search = Family("search", level=TRANSPARENT)
 _EXISTS: Final = ErrorReply(b"ERR Index already exists")
 _ALIAS_EXISTS: Final = ErrorReply(b"ERR Alias already exists")
 _NO_ALIAS: Final = ErrorReply(b"ERR Alias does not exist")
+_IN_STACK: Final = {
+    _EXISTS.text: ErrorReply(b"Index already exists"),
+    _ALIAS_EXISTS.text: ErrorReply(b"Alias already exists"),
+    _NO_ALIAS.text: ErrorReply(b"Alias does not exist"),
+}
+"""Programs compare these as whole texts, and most clients do not remove a leading ERR."""
+_NOTHING_TO_DROP: Final = ErrorReply(b"Unknown index name")
 _IS_SPREAD: Final = ErrorReply(b"ERR a database that is spread over shards can't have a search index")
 _FIRST_STEP_SIZE: Final = 4
 """So that an index of a few dozen short documents is finished when its command returns."""
@@ -50,6 +57,10 @@ def _run(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
     if space.databases.stale is not None and not space.is_reader:
         update_indexes(space)  # for the earlier commands of a transaction or script
     return handler(space, argv)
+
+
+def _worded(space: Keyspace, error: ErrorReply) -> ErrorReply:
+    return _IN_STACK[error.text] if space.features.stack_replies else error
 
 
 def _change(space: Keyspace, old: Definition | None, new: Definition | None) -> None:
@@ -81,7 +92,7 @@ def _create(space: Keyspace, argv: list[bytes]) -> Reply:
     if space.state.shards.slots[space.database] is not None:
         return _IS_SPREAD
     if catalog.find(space, argv[1]) is not None:
-        return _EXISTS
+        return _worded(space, _EXISTS)
     _change(space, None, Definition(argv[1], 0, schema))
     return OK
 
@@ -89,6 +100,8 @@ def _create(space: Keyspace, argv: list[bytes]) -> Reply:
 def _alter(space: Keyspace, argv: list[bytes]) -> Reply:
     """Add fields to an index, which is then rebuilt."""
     definition, words = catalog.named(space, argv[1]), Arguments(argv[2:])
+    if space.features.stack_replies and (option := words.take(b"SKIPINITIALSCAN")):
+        raise unsupported(option)
     if not (words.take(b"SCHEMA") and words.take(b"ADD")):
         return SYNTAX_ERROR
     _change(space, definition, replace(definition, schema=with_fields(definition.schema, words)))
@@ -97,6 +110,8 @@ def _alter(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _drop(space: Keyspace, argv: list[bytes]) -> Reply:
     """Delete an index, and with DD its documents."""
+    if space.features.stack_replies and catalog.find(space, argv[1]) is None:
+        return _NOTHING_TO_DROP
     definition, words = catalog.named(space, argv[1]), Arguments(argv[2:])
     deletes = words.take(b"DD", b"") == b"DD"
     if words:
@@ -128,7 +143,9 @@ def _documents(space: Keyspace, definition: Definition) -> list[bytes]:
 
 def _add_alias(space: Keyspace, argv: list[bytes]) -> Reply:
     """Give an index another name."""
-    return _ALIAS_EXISTS if catalog.find(space, argv[1]) is not None else _update_alias(space, argv)
+    if catalog.find(space, argv[1]) is not None:
+        return _worded(space, _ALIAS_EXISTS)
+    return _update_alias(space, argv)
 
 
 def _update_alias(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -149,7 +166,7 @@ def _delete_alias(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove an alias."""
     holder = catalog.find(space, argv[1])
     if holder is None or argv[1] not in holder.aliases:
-        return _NO_ALIAS
+        return _worded(space, _NO_ALIAS)
     _change(space, holder, replace(holder, aliases=tuple(one for one in holder.aliases if one != argv[1])))
     return OK
 
@@ -187,7 +204,7 @@ def _cursor(space: Keyspace, argv: list[bytes]) -> Reply:
 def _info(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return an index's definition, size and progress."""
     definition = catalog.named(space, argv[1])
-    return describe(definition.name, Index(space, definition), len(space))
+    return describe(space, definition.name, Index(space, definition))
 
 
 def _index(space: Keyspace, name: bytes) -> Index:

@@ -148,6 +148,10 @@ class Features:
         """`script-max-memory` limits what a script holds. Before, its garbage counts too."""
         self.finish_permission = level >= LENIENT
         """Scripts and ACL DRYRUN know that RAFT FINISH needs a permission. Nodes check it at every level."""
+        self.stack_replies = level >= LENIENT
+        """FT.INFO has all fields of Redis Stack, and the errors that programs compare have its texts."""
+        self.langchain_filters = level >= LENIENT
+        """A query may have the forms that LangChain.js writes: `@a.b:{x}` and `@f:({x}|{y})`."""
         self.flush_by_shard = level >= LENIENT
         """A client for Redis Cluster can send FLUSHALL to each shard of database 0."""
         self.cbor_documents = level >= LENIENT

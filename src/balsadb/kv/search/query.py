@@ -32,6 +32,7 @@ from balsadb.kv.search.value_query import (
     parse_brackets,
     parse_comparison,
     parse_missing,
+    parse_tag_lists,
     parse_tags,
 )
 from balsadb.kv.search.vector_query import (
@@ -50,6 +51,7 @@ VECTOR_CLAUSES_MAX: Final = 16
 _COMPARISON: Final = re.compile(rb"[=!<>]=|[<>]")
 _END: Final = re.compile(rb"\)|=>\s*\[|\Z")
 _ATTRIBUTES: Final = re.compile(rb"=>\s*(?=\{)")
+_TAG_LISTS: Final = re.compile(rb"\(\s*\{")
 _VECTOR_RANGE: Final = re.compile(rb"VECTOR_RANGE\b", re.IGNORECASE)
 
 
@@ -127,7 +129,7 @@ class _Parser:
         with scanner.nested():
             self._words.skip_punctuation()
             if scanner.take(b"@"):
-                condition = self._of_field(name := scanner.name())
+                condition = self._of_field(name := scanner.name(self._space.features.langchain_filters))
                 field = self._schema.fields[field_number(self._schema, name)]
                 if NO_INDEX in field.flags and field.type != TEXT:  # its terms are only for sorting
                     condition = NOTHING
@@ -182,11 +184,13 @@ class _Parser:
         if operator := scanner.match(_COMPARISON):
             return parse_comparison(scanner, schema, name, operator)
         while scanner.take(b"|"):
-            names.append(scanner.name())
+            names.append(scanner.name(self._space.features.langchain_filters))
             scanner.meter.add(1)
         scanner.expect(b":")
         if len(names) == 1 and scanner.take(b"{"):
             return parse_tags(scanner, schema, name)
+        if len(names) == 1 and self._space.features.langchain_filters and scanner.match(_TAG_LISTS):
+            return parse_tag_lists(scanner, schema, name)
         if len(names) == 1 and scanner.take(b"["):
             return (
                 self._within(name) if scanner.match(_VECTOR_RANGE) else parse_brackets(scanner, schema, name)

@@ -19,6 +19,7 @@ NESTING_MAX: Final = 128
 QUOTED: Final = re.compile(rb""""[^"\\]*(?:\\.[^"\\]*)*"|'[^'\\]*(?:\\.[^'\\]*)*'""", re.DOTALL)
 PARAMETER: Final = re.compile(rb"\$\w+")
 _NAME: Final = Repetition(rb"[\w\x80-\xff]+|\\.")
+_DOTTED_NAME: Final = Repetition(rb"[\w\x80-\xff.]+|\\.")
 _SPACE: Final = re.compile(rb"\s*")
 
 
@@ -91,9 +92,9 @@ class Scanner:
         if self._at < len(self._text):
             self.fail()
 
-    def name(self) -> bytes:
-        """Take the name of a field."""
-        return unescaped(self.match(_NAME)) or self.fail()
+    def name(self, with_dots: bool = False) -> bytes:
+        """Take the name of a field. Its dots must be escaped, unless `with_dots`."""
+        return unescaped(self.match(_DOTTED_NAME if with_dots else _NAME)) or self.fail()
 
     def parameter(self, word: bytes) -> bytes:
         """Return the value for a match of `PARAMETER`."""

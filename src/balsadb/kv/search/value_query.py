@@ -122,6 +122,16 @@ def parse_tags(scanner: Scanner, schema: Schema, name: bytes) -> Condition:
     return parts[0] if len(parts) == 1 else AnyOf(parts)
 
 
+def parse_tag_lists(scanner: Scanner, schema: Schema, name: bytes) -> Condition:
+    """Parse `({a} | {b})` after its first brace."""
+    parts = [parse_tags(scanner, schema, name)]
+    while scanner.take(b"|"):
+        scanner.expect(b"{")
+        parts.append(parse_tags(scanner, schema, name))
+    scanner.expect(b")")
+    return parts[0] if len(parts) == 1 else AnyOf(parts)
+
+
 def _tag(scanner: Scanner, schema: Schema, number: int) -> Condition:
     scanner.meter.add(1)
     field, prefix, is_suffix = schema.fields[number], values_of(number), scanner.take(b"*")

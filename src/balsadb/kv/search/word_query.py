@@ -38,6 +38,9 @@ _UNICODE_WORD: Final = Repetition(rb"\w+|(?!%b|%b)[\x80-\xff][\x80-\xbf]*|\\[^\0
 _PROSE_ESCAPE: Final = re.compile(rb"""\\[ !"'(),:;?]|(?<=[^ ])\\[-.]""")
 """Escaped punctuation of sentences. That of `c\\+\\+`, `\\.net` and `\\-1` is part of their meaning."""
 _BEFORE_PUNCTUATION: Final = re.compile(rb"(?=[^\w\x80-\xff])")
+_GROUPING_QUOTE: Final = re.compile(rb"(?<=:)'(?!')")
+"""redis-om for Node.js writes `@f:'some words'`, since Redis ignores single quotes in dialect 1."""
+_BETWEEN_SPACES: Final = Repetition(rb"[^\s\\]+|\\[^\0]")
 _WORD_OBJECT_BYTES: Final = 64
 
 
@@ -87,6 +90,7 @@ class WordParser:
         self._tokenizer = index.tokenizer
         self._is_ascii = index.tokenizer is ASCII
         self._language = options.language
+        self._quotes_may_group = options.dialect == 1 and not self._is_ascii
         self._stop_words = index.tokenizer.stop_words(options.stop_words)
         self._expansion = Expansion(space, index)
 
@@ -98,8 +102,9 @@ class WordParser:
         """Take a word with its marks, a parameter or a phrase, which is to be found in some fields."""
         scanner = self._scanner
         self._expansion.fields = fields
+        is_group = self._quotes_may_group and scanner.sees(_GROUPING_QUOTE)
         if quoted := scanner.match(QUOTED):
-            return self._quoted(quoted[1:-1])
+            return self._grouped(quoted[1:-1]) if is_group else self._quoted(quoted[1:-1])
         marks = scanner.match(_FUZZY) or scanner.match(SUFFIX)
         is_parameter = scanner.sees(PARAMETER)
         text = scanner.value(WORD if self._is_ascii else _UNICODE_WORD)
@@ -112,10 +117,25 @@ class WordParser:
         units = self._units(self._words(text))
         if is_parameter and (len(units) != 1 or WORD.end(text) < len(text)):
             return self._quoted(text)
+        return self._unmarked(text, units) or (NOTHING if is_parameter else None)
+
+    def _unmarked(self, text: bytes, units: list[list[bytes]]) -> Condition | None:
         readings = [_all_of([self._whole(unit) for unit in units])]
         if words := self._without_escapes(text):
             readings += self._phrases(words) if len(words) > 1 else [self._whole(words)]
-        return _any_of(readings) or (NOTHING if is_parameter else None)
+        return _any_of(readings)
+
+    def _grouped(self, text: bytes) -> Condition | None:
+        """Return the intersection of some words, of whose marks only `*` counts."""
+        parts = []
+        for marked in _BETWEEN_SPACES.find_all(text):
+            self._scanner.meter.add(1)
+            word = marked.strip(b"*")
+            if word and word != marked:
+                parts.append(self._partial(self._marked_units(word), marked[:1] == b"*", marked[-1:] == b"*"))
+            else:
+                parts.append(self._unmarked(word, self._units(self._words(word))))
+        return _all_of(parts)
 
     # ------------------------------------------------------------------ dividing
 
