@@ -12,12 +12,12 @@ from replica.rig import Rig
 from replica.test_eviction import Leader
 
 
-def building(count=60, words=150, level=NEWEST):
-    """Return a leader that has begun an index. A document of 150 words is the work of two steps."""
+def building(count=60, tags=150, level=NEWEST):
+    """Return a leader that has begun an index. A document of 150 tags is the work of two steps."""
     rig = Leader(level=level)
-    text = ",".join(f"w{number}" for number in range(words))
+    text = ",".join(f"w{number}" for number in range(tags))
     rig.do(*[f"HSET k{number} text {text}" for number in range(count)])
-    rig.do("FT.CREATE i SCHEMA text TEXT")
+    rig.do("FT.CREATE i SCHEMA text TAG")
     return rig
 
 
@@ -122,7 +122,7 @@ def test_jobs_take_turns():
 )
 def test_expiry_keeps_up_with_a_writer(count, lines):
     rig = Leader()
-    rig.do("FT.CREATE i PREFIX 1 d SCHEMA text TEXT")
+    rig.do("FT.CREATE i PREFIX 1 d SCHEMA text TAG")
     for tick in range(15):
         rig.do(*[line.format(f"{tick}:{number}") for number in range(count) for line in lines])
         rig.tick()
