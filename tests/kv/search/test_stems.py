@@ -140,11 +140,11 @@ def test_a_table_gives_its_memory_back(german, monkeypatch):
     cache = german.machine.state.search_cache
     monkeypatch.setattr(stems, "NEW_BYTES_MAX", 1)
     for free in (
-        lambda: cache.shrink(1),
+        lambda: cache.shrink(cache.segment_bytes + 1),
         lambda: german.do("HSET b t neu"),
         lambda: german.do("FT.DROPINDEX i"),
     ):
         assert found(german, "haus") == ["a"]
-        assert cache.stems
+        assert cache.stem_bytes > 5_000
         free()
         assert not cache.stems

@@ -114,6 +114,7 @@ def test_a_word_leaves_the_vocabulary_with_its_last_segment(fed):
 
 def test_an_expansion_beyond_the_limit_tests_each_word(books, monkeypatch):
     monkeypatch.setattr(expansion, "LISTED_MAX", 4)
+    monkeypatch.setattr(expansion, "WORDS_MAX", 4)
     assert sorted(find(books, "*e*")) == list("abcd")
     assert "may have 4 words" in find(books, "one two three four five")
 

@@ -20,6 +20,7 @@ from balsadb.kv.store.key_encoding import Range, end_of
 
 DISTANCE_MAX: Final = 3
 FUZZY_BYTES_MAX: Final = 128
+WORDS_MAX: Final = 65_536
 LISTED_MAX: Final = 65_536
 """Once a query's expansions have listed this many terms, further ones test each word that they meet."""
 _FIRST_LETTERS: Final = re.compile(rb"[\0-\x7f]*")
@@ -182,10 +183,8 @@ class Expansion:
         """Return the range of the terms with a prefix in each field."""
         self._meter.add(len(self.fields))
         self._listed += len(self.fields)
-        if self._listed > 2 * LISTED_MAX:
-            raise search_error(
-                b"ERR a query may have %d words, counted for each of their fields" % LISTED_MAX
-            )
+        if self._listed > LISTED_MAX + WORDS_MAX:
+            raise search_error(b"ERR a query may have %d words, counted for each of their fields" % WORDS_MAX)
         return [_range(words_in(field) + prefix) for field in self.fields]
 
 

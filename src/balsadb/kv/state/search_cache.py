@@ -67,6 +67,11 @@ class SearchCache:
         return sum([copy.size for copy in self.segments.values()])
 
     @property
+    def stem_bytes(self) -> int:
+        """The memory of the tables of stems."""
+        return sum([table.size for table in self.stems.values()])
+
+    @property
     def cursor_bytes(self) -> int:
         """The memory of the results that cursors hold."""
         return sum([cursor.size for cursor in self.cursors.values()])

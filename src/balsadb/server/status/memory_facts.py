@@ -61,6 +61,7 @@ USES: Final = (
     Use("rocksdb.table-readers", "RocksDB indexes", _rocksdb("estimate-table-readers-mem")),
     Use("search.vectors", "Vectors", lambda parts: parts.replica.machine.state.search_cache.vector_bytes),
     Use("search.postings", "Postings", lambda parts: parts.replica.machine.state.search_cache.segment_bytes),
+    Use("search.stems", "Stems", lambda parts: parts.replica.machine.state.search_cache.stem_bytes),
     Use("search.cursors", "Cursors", lambda parts: parts.replica.machine.state.search_cache.cursor_bytes),
     Use("clients.normal", "Client buffers", lambda parts: parts.registry.buffers.total_bytes),
     Use("requests", "Requests", lambda parts: parts.replica.requests.held_bytes),
