@@ -5,7 +5,7 @@ What is stored:
     schema             what FT.CREATE defines; `vector_format` for VECTOR fields
     terms              what a document contributes to an index; `words` and `text` divide it into words
     rows               reads those terms from a document
-    index              one index; `layout` lists its B+-trees
+    index              one index; `layout` lists its B+-trees, and `vector_writer` stores its vectors
     segments           the postings of its words
     catalog            a database's indexes and aliases
     upkeep             follows changed keys, indexes existing ones, and compacts and converts indexes

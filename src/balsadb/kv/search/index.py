@@ -9,18 +9,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from hashlib import blake2b
 from typing import Final
 
 from balsadb.errors import InvariantError
 from balsadb.kv.search import layout
 from balsadb.kv.search.catalog import Definition
-from balsadb.kv.search.layout import NUMBER_BYTES, between
+from balsadb.kv.search.layout import NUMBER_BYTES, between, numbered
 from balsadb.kv.search.schema import Schema
 from balsadb.kv.search.segments.legacy import OldWords
 from balsadb.kv.search.segments.reader import Segments
 from balsadb.kv.search.segments.writer import SegmentWriter
-from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, Row, decode_row, field_of, is_word
+from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, Row, decode_row, is_word
+from balsadb.kv.search.vector_writer import VectorWriter
 from balsadb.kv.search.words.stems import note_word
 from balsadb.kv.search.words.tokenizers import ASCII, TOKENIZERS, Tokenizer
 from balsadb.kv.state.keyspace import Keyspace
@@ -30,8 +30,6 @@ from balsadb.kv.store.pages import SEARCH_INDEX, SETTLED_INDEX, UNFINISHED_INDEX
 from balsadb.kv.store.usage import key_bytes
 from balsadb.kv.types.btree import ABSENT, Tree
 
-_DIGESTS: Final = 0x8000
-"""Added to a field's number in the tree `blocks`, for the keys of its blocks' digests."""
 _LEAF_ROWS: Final = 8
 """A search reads rows at random, and each cache miss decodes a whole leaf."""
 _NO_SEGMENTS: Final = layout.add_segments(layout.new_root(0), ASCII.number)
@@ -51,10 +49,6 @@ def create_index(space: RecordSpace, schema: Schema, tokenizer: Tokenizer) -> in
     space.count_kind(UNFINISHED_INDEX, 1)
     _count_bytes(space, key_bytes(b"", root))
     return root.collection_id
-
-
-def _numbered(field: int, number: int) -> bytes:
-    return field.to_bytes(2) + number.to_bytes(NUMBER_BYTES)
 
 
 def _count_bytes(space: RecordSpace, size: int) -> None:
@@ -233,7 +227,8 @@ class Index:
                     note_word(self._space, self.id, term)
         self._replace_text(old, row)
         self._root.extra[layout.WORDS] += (row.length if row else 0) - (old.length if old else 0)
-        self._replace_vectors(number, {} if old is None else old.vectors, {} if row is None else row.vectors)
+        vectors = VectorWriter(self._space, self._root, self.schema)
+        vectors.replace(number, {} if old is None else old.vectors, {} if row is None else row.vectors)
         if row is None:
             self._rows.pop(number)
         else:
@@ -244,40 +239,6 @@ class Index:
             row.text = SegmentWriter(self._space, self._root, self.tokenizer).add(row.new_text, row.number)
         if old is not None and old.text is not None and (row is None or row.text != old.text):
             SegmentWriter(self._space, self._root, self.tokenizer).remove(old.text)
-
-    def _replace_vectors(
-        self, number: bytes, old: dict[bytes, int | bytes], new: dict[bytes, int | bytes]
-    ) -> None:
-        """Store the vectors of `new` that are bytes, and put their serial numbers in their place."""
-        for name, serial in old.items():
-            if name not in new and isinstance(serial, int):
-                self._vectors.pop(_numbered(field_of(name), serial))
-                self._flip(field_of(name), serial)
-        for name, data in new.items():
-            if isinstance(data, bytes):
-                field, serials = field_of(name), self._root.extra[layout.SERIALS]
-                serial = new[name] = serials[field]
-                serials[field] += 1
-                self._vectors.put(_numbered(field, serial), number + data)
-                self._flip(field, serial, serial.to_bytes(NUMBER_BYTES) + number + name)
-
-    def _flip(self, field: int, serial: int, added: bytes = b"") -> None:
-        """Change a vector's bit. A block's digest covers all that was `added` since the block was empty."""
-        format = self.schema.fields[field].vector
-        assert format is not None
-        block, slot = divmod(serial, format.block_slots)
-        before = self._blocks.get(name := _numbered(field, block))
-        bits = (0 if before is ABSENT else int.from_bytes(before, "little")) ^ 1 << slot
-        if bits:
-            self._blocks.put(name, bits.to_bytes((bits.bit_length() + 7) // 8, "little"))
-        else:
-            self._blocks.pop(name)
-        if self._space.features.vector_digests:
-            name = _numbered(_DIGESTS + field, block)
-            if not bits:
-                self._blocks.pop(name)
-            elif added and (digest := b"" if before is ABSENT else self._blocks.get(name)) is not ABSENT:
-                self._blocks.put(name, blake2b(digest + added, digest_size=16).digest())
 
     def drop(self) -> None:
         """Delete the index, in constant time."""
@@ -350,13 +311,15 @@ class Index:
 
     def blocks(self, field: int) -> Iterator[tuple[int, int]]:
         """Yield the number and the bits of each block in which a field has vectors."""
-        for names, bitmaps in between(self._blocks, _numbered(field, 0), _numbered(field + 1, 0)):
+        for names, bitmaps in between(self._blocks, numbered(field, 0), numbered(field + 1, 0)):
             for name, bits in zip(names, bitmaps, strict=True):
                 yield int.from_bytes(name[2:]), int.from_bytes(bits, "little")
 
     def block_digests(self, field: int) -> Iterator[tuple[int, bytes]]:
         """Yield the number and the digest of each block that was begun at feature level 6 or later."""
-        return ((block, digest.to_bytes(16, "little")) for block, digest in self.blocks(_DIGESTS + field))
+        return (
+            (block, digest.to_bytes(16, "little")) for block, digest in self.blocks(layout.DIGESTS + field)
+        )
 
     @property
     def vector_version(self) -> tuple[int, int]:
@@ -365,5 +328,5 @@ class Index:
 
     def vector(self, field: int, serial: int) -> bytes:
         """Return a stored vector's document number and bytes."""
-        found: bytes = self._vectors.get(_numbered(field, serial))
+        found: bytes = self._vectors.get(numbered(field, serial))
         return found

@@ -31,6 +31,8 @@ OLD_TREES: Final = 6
 _TREES: Final = 13
 NUMBERS, ROWS, ENTRIES, OLD_VOCABULARY, VECTORS, BLOCKS = range(OLD_TREES)
 VOCABULARY, RECENT_WORDS, SEGMENTS, HEADERS, CHUNKS, TAIL, QUEUE = range(OLD_TREES, _TREES)
+DIGESTS: Final = 0x8000
+"""Added to a field's number in BLOCKS, for the keys of its blocks' digests."""
 
 # The places in `Collection.extra`.
 LAST_NUMBER: Final = 0
@@ -70,6 +72,11 @@ def add_segments(root: Collection, tokenizer: int) -> Collection:
     root.extra += [tokenizer, 0, 0, [], unconverted, 0]
     root.measure()
     return root
+
+
+def numbered(field: int, number: int) -> bytes:
+    """Return a key of VECTORS or BLOCKS."""
+    return field.to_bytes(2) + number.to_bytes(NUMBER_BYTES)
 
 
 def between(tree: Tree, first: bytes, end: bytes) -> Iterator[tuple[list[bytes], list[Any]]]:
