@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import count
+
 import pytest
 
 from balsadb.kv.commands.raft import DIGEST_ABORTED
@@ -266,6 +268,19 @@ def test_scans_that_stall_hold_up_no_other_command_and_end_with_their_clients():
     rig.replica.slices.seconds = lambda: 1.0
     rig.turn()
     assert (gone.replies, awaited.replies[0][1]) == ([CLIENT_LEFT], ITEMS[:10])
+
+
+@pytest.mark.parametrize("rival", [None, "LLEN list", "SCAN 0"])
+def test_a_read_of_some_milliseconds_starts_again_only_for_another_client(rival):
+    rig = filled()
+    rig.replica.long_reads.share.contend(0.0)
+    rig.replica.slices.seconds = count(0.0, 0.002).__next__
+    read = rig.look("LRANGE list 0 599")
+    if rival:
+        rig.look(rival)
+    rig.turn()
+    assert read.replies == [ITEMS[:600]]
+    assert (read.progress is not None) == bool(rival)
 
 
 def test_a_cheap_read_overtakes_the_scans_of_other_clients():

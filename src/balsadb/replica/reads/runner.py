@@ -87,13 +87,20 @@ class ReadRunner(RequestQueue):
     def _on_interval(self) -> None:
         units = self._machine.meter.units
         execution = self._machine.execution
-        is_over = self._turn.is_brief_over if self._is_brief else self._turn.slices.is_over
+        is_brief = self._is_brief and self._has_rivals()
+        is_over = self._turn.is_brief_over if is_brief else self._turn.slices.is_over
         if self._command is not None:
             if self.long_reads.is_long(units - self._command_units, is_over):
                 self._abort(self._command)
         elif execution.reading is not None and self.long_reads.is_long(units - execution.read_began, is_over):
             self._abort(execution.reading)
         self._turn.offer_yield()
+
+    def _has_rivals(self) -> bool:
+        """Tell whether the running read may delay others. If not, it gets a whole slice and runs once."""
+        if self._fair.waiting or self.long_reads.jobs:
+            return True
+        return self._share.has_served(self._turn.slices.seconds())
 
     def _abort(self, command: Command) -> None:
         """Raise ReadIsLong if the running read can move to a read view."""

@@ -39,6 +39,10 @@ class Share:
         """Note a write or a cheap read."""
         self._served_at = now
 
+    def has_served(self, now: float) -> bool:
+        """Tell whether there was a write or a cheap read recently."""
+        return now - self._served_at <= RECENT_SECONDS
+
     def relax(self, now: float) -> None:
         """Note that no read waits for a slice."""
         self.is_contended = self.is_contended and now - self._heavy_at <= RECENT_SECONDS
