@@ -30,7 +30,7 @@ USUAL := $(SHORT) and not promise and not extra
 # The tests of the compiled package. The other folders replace compiled classes with test doubles.
 COMPILED_CORE := $(addprefix tests/,compatibility raft wire resp lua kv/*/test_*against_redis.py \
 	kv/apply/test_determinism.py kv/apply/test_notifications.py kv/commands/test_dump.py kv/commands/test_functions.py \
-	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py fuzz/commands)
+	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py fuzz/commands fuzz/searches)
 COMPILED := $(addprefix tests/,e2e cli client proxy redis_py) $(COMPILED_CORE)
 # Of the long tests with real processes, those whose subject is the node rather than a tool or a client.
 COMPILED_LONG := $(COMPILED_CORE) $(patsubst %,tests/e2e/test_%.py,nemesis exactly_once bugs_in_commands attacks \
@@ -44,7 +44,7 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 	test-properties test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
 	test-without-linux test-same-results test-levels test-last-release test-ecosystem outages \
 	check tidy coverage docs site sim sim-kinds mutants programs suites fuzz soak dist native bench fairness \
-	instructions clean
+	test-searches instructions clean
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
@@ -116,7 +116,7 @@ test-all:
 	@MAKEFLAGS="VENV=.venv-ci NATIVE=.venv-ci-native" BALSADB_TEST_EVERYTHING=1 \
 		$(PYTHON) .ci/run_stages.py --resume build/test-all test-long test-alone mutants ci test-native-alone \
 		test-native-long test-oldest-libraries test-newest-python test-same-results test-levels test-without-linux \
-		'outages PAGE=' test-last-release test-properties sim sim-kinds
+		'outages PAGE=' test-last-release test-properties test-searches sim sim-kinds
 
 # `make test` with Linux's own files and calls hidden, as a stand-in for macOS.
 test-without-linux: $(TEST)
@@ -181,7 +181,7 @@ docs: $(TEST)
 
 # Random simulated clusters. SEED=n sets the first seed, to repeat a run. PROXY=1 runs only the proxy,
 # LEASES=1 turns read leases on in every run, SPLITS=1 splits a database off, and SPREADS=1 spreads one.
-# SEARCHES=1 searches a database while it is split off. OUTAGES=1 runs long outages, foreign clusters and restores.
+# SEARCHES=1 compares searches with a model. OUTAGES=1 runs long outages, foreign clusters and restores.
 # LOSSES=1 abandons a lost shard. LENGTH=n makes each run n times as long.
 sim: $(READY)
 	$(BIN)/balsadb sim --runs $(or $(RUNS),500) $(if $(SEED),--seed $(SEED)) $(if $(PROXY),--proxy) \
@@ -193,6 +193,11 @@ sim: $(READY)
 sim-kinds: $(READY)
 	@RUNS=$(or $(RUNS),100) LENGTH=$(or $(LENGTH),4) $(PYTHON) .ci/run_stages.py build/sim-kinds \
 		$(foreach kind,SPLITS SPREADS LOSSES SEARCHES PROXY OUTAGES,'sim $(kind)=1')
+
+# Compares searches with a brute-force model: RUNS new seeds of the simulator, then SECONDS of the fuzzer.
+test-searches: $(TEST)
+	$(BIN)/balsadb sim --searches --runs $(or $(RUNS),1000) $(if $(SEED),--seed $(SEED))
+	PYTHONPATH=tests $(BIN)/python -m fuzz searches --seconds $(or $(SECONDS),900) --seed $(or $(SEED),$$(date +%s))
 
 # Mutation tests: plants each bug of the catalogue, which the simulator or a named test must find.
 mutants: $(TEST)

@@ -29,7 +29,7 @@ def machine():
 def ask(*argv: bytes):
     reply = machine().read([*argv, *PARAMETERS])
     if reply is READ_FAILED:
-        raise machine().observed.failed_reads.pop().error
+        raise AssertionError(machine().observed.failed_reads.pop().traceback)
     return None if isinstance(reply, ErrorReply) else reply.resp2
 
 

@@ -18,7 +18,8 @@ from msgspec import structs
 from balsadb.sim.checkers.linearizability import CheckResult
 from balsadb.sim.faults import draw
 from balsadb.sim.runs import Kind, Outcome, run_seed
-from fuzz.commands import seeds as fuzzer
+from fuzz.commands import seeds as commands
+from fuzz.searches import campaign as searches
 from mutants.catalogue import MUTANTS, Mutant
 from mutants.planting import planted
 
@@ -49,13 +50,14 @@ def hunt(name: str) -> Catch:
 
 
 def _fuzz(mutant: Mutant) -> Catch:
+    fuzzer = {"commands": commands, "searches": searches}[mutant.fuzzed]
     with planted(mutant.edits):
         for seed in range(mutant.seeds):
             if (result := fuzzer.run_seed(seed)).error is not None:
                 break
         else:
             return Catch(mutant.seeds, Kind.PASSED, "", f"{mutant.seeds} seeds passed")
-    if fuzzer.run_steps(result.steps).error is not None:
+    if result.replay(result.steps).error is not None:
         raise AssertionError(f"seed {seed} of the fuzzer fails without a bug")
     return Catch(seed + 1, Kind.SAFETY, f"fuzzer, {result.problem}", repr(result.error))
 

@@ -30,7 +30,8 @@ def test_a_seed_decides_the_run():
 def test_searches_equal_the_documents_across_a_split():
     outcome, world = run_seed(203, draw_for_searches(203))
     assert outcome.kind is Kind.PASSED, describe(outcome)
-    assert world.movers[-1].checked > 0
+    assert world.children
+    assert outcome.searches["searches checked"] > 0
 
 
 @pytest.mark.parametrize("seed", few([26, 39, *range(100, 118)], 2))

@@ -554,7 +554,7 @@ def sim(
     ] = False,
     searches: Annotated[
         bool,
-        typer.Option("--searches", envvar="BALSADB_SEARCHES", help="Search a database while it is split."),
+        typer.Option("--searches", envvar="BALSADB_SEARCHES", help="Compare searches with a model."),
     ] = False,
     outages: Annotated[
         bool,

@@ -6,6 +6,7 @@ import os
 import random
 import sys
 import time
+from collections import Counter
 from functools import partial
 
 from rich.console import Console
@@ -23,6 +24,7 @@ from balsadb.sim.faults import (
 )
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.runs import Draw, Kind, Outcome, describe, plan_of, run_many, run_seed
+from balsadb.sim.search.checker import describe_counts
 
 STATUS = {Kind.PASSED: 0, Kind.SAFETY: 10, Kind.LIVENESS: 11, Kind.CRASH: 12}
 """The exit status for each outcome. With several runs, the most severe outcome decides (`SEVERITY`)."""
@@ -84,7 +86,7 @@ def _one(seed: int, trace: bool, draw: Draw) -> None:
             f"seed {seed} passed: {outcome.simulated_us / 1e6:.1f} simulated s, "
             f"{outcome.operations} operations, {outcome.faults} faults, trace {outcome.trace_hash:08x}"
         )
-        print(outcome.members)
+        print(describe_counts(outcome.searches) if outcome.searches else outcome.members)
     else:
         print(describe(outcome))
     raise SystemExit(STATUS[outcome.kind])
@@ -97,6 +99,7 @@ def _many(first: int, runs: int | None, minutes: float | None, jobs: int, draw: 
     count = simulated_us = operations = 0
     cpu = 0.0
     members = MemberCounts()
+    searches: Counter[str] = Counter()
     columns = (
         TextColumn("{task.description}"),
         BarColumn(),
@@ -110,6 +113,7 @@ def _many(first: int, runs: int | None, minutes: float | None, jobs: int, draw: 
             simulated_us += outcome.simulated_us
             operations += outcome.operations
             members += outcome.members
+            searches += outcome.searches
             cpu += outcome.cpu_seconds
             progress.advance(task)
             if outcome.kind is not Kind.PASSED:
@@ -118,7 +122,7 @@ def _many(first: int, runs: int | None, minutes: float | None, jobs: int, draw: 
                     progress.console.print(describe(outcome) + "\n", markup=False, highlight=False)
     elapsed = (time.monotonic() - began) / 60
     print(f"{count} seeds, {operations} operations, {len(failed)} failed")
-    print(members)
+    print(describe_counts(searches) if searches else members)
     print(
         f"{count / elapsed:.0f} seeds and {simulated_us / 3.6e9 / elapsed:.2f} simulated hours a minute, "
         f"{cpu / max(1, count):.2f} CPU-seconds a seed"

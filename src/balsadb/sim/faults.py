@@ -10,6 +10,8 @@ import random
 
 import msgspec
 
+from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
+
 DRIFT_MAX = 0.07
 """A slow clock and a fast one then differ by the 15 % that leases allow for."""
 
@@ -82,6 +84,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Probability that a command is delayed, and so suspended, each time it counts units of work."""
     long_reads: float = 0.0
     """Probability that a read counts as long, and so runs on a read view. Adds `workloads.long_reads`."""
+    slice_ends: float = 1.0
+    """Probability that such a command or read has used up its time slice whenever it checks."""
     scaled_limits: bool = False
     """Scales down the limits at which entries, requests and reads are split (`sim.scaling`)."""
     election_ticks: int = 50
@@ -131,7 +135,9 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     divides: bool = False
     """Whether the spreads let clients divide commands."""
     searches: bool = False
-    """With `shards`, a Clerk also changes documents and indexes in database 1, and searches them."""
+    """Adds clients that change documents and indexes, and search them (`sim.search`)."""
+    level: int = NEWEST
+    """The feature level that the servers announce. With `searches`, they are upgraded during the run."""
     losses: int = 0
     """With `shards`, how often the new shard loses all its machines and is abandoned."""
     small_caches: bool = False
@@ -256,8 +262,32 @@ def draw_for_shards(seed: int) -> FaultPlan:
 
 
 def draw_for_searches(seed: int) -> FaultPlan:
-    """Return the plan of a seed in which a database is searched while it is split off."""
-    return msgspec.structs.replace(draw_for_shards(seed), searches=True)
+    """Return a plan whose only workload is searches. In one of twenty, their database is split off instead.
+
+    Faults that only stall the cluster are left out, so that most of the time goes into searches.
+    """
+    if seed % 20 == 3:
+        return msgspec.structs.replace(draw_for_shards(seed), searches=True)
+    rng = random.Random(f"search plan of {seed}")
+    nodes = rng.choice((1, 1, 1, 3, 3))
+    return FaultPlan(
+        searches=True,
+        proxy_only=True,
+        level=rng.choice((TRANSPARENT, NEWEST)),
+        nodes=nodes,
+        election_ticks=20,
+        partitions=rng.choice((0.0, 10.0)),
+        crashes=rng.choice((20.0, 50.0)),
+        power_losses=rng.choice((0.0, 10.0)),
+        state_losses=rng.choice((0.0, 10.0)),
+        transfers=rng.choice((0.0, 20.0)),
+        raises=rng.choice((0.0, 0.0, 0.03)) if nodes == 1 else 0.0,
+        slow_commands=rng.choice((0.0, 0.002)),
+        long_reads=rng.choice((0.0, 0.2)),
+        slice_ends=0.002,
+        small_checkpoints=True,
+        scaled_limits=True,
+    )
 
 
 def draw_for_spreads(seed: int) -> FaultPlan:

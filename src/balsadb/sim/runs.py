@@ -8,6 +8,7 @@ import multiprocessing
 import random
 import time
 import traceback
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from enum import Enum
@@ -22,6 +23,8 @@ from balsadb.sim.faults import FaultPlan, draw_for_leases
 from balsadb.sim.history import Operation
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.outages.run import OutageRun
+from balsadb.sim.search.checker import SearchChecker
+from balsadb.sim.search.run import SearchRun
 from balsadb.sim.shards.appender import Appender
 from balsadb.sim.shards.losses import Losses
 from balsadb.sim.shards.world import SplitWorld
@@ -74,6 +77,8 @@ class Outcome(msgspec.Struct, frozen=True):
     faults: int
     members: MemberCounts
     """Counts of membership changes and leadership transfers."""
+    searches: Counter[str]
+    """What the searches have reached, if the plan has any."""
 
 
 def plan_of(seed: int, draw: Draw | None, length: int) -> FaultPlan:
@@ -98,11 +103,16 @@ def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World |
     """Run one seed to its end."""
     began = time.process_time()
     world = _make_world(seed, plan)
+    plan = world.plan
+    checker = SearchChecker()
     kind, problem = Kind.PASSED, ""
     failure: Exception | None = None
     try:
         with ending_hangs(lambda: world.scheduler.now_us):
-            (Losses(world) if isinstance(world, SplitWorld) and world.plan.losses else world).run()
+            if isinstance(world, World) and plan.searches:
+                SearchRun(world, checker).run()
+            else:
+                (Losses(world) if isinstance(world, SplitWorld) and world.plan.losses else world).run()
     except Hang as hang:
         stack = "".join(traceback.format_tb(hang.__traceback__, limit=-HANG_FRAMES)).rstrip()
         kind, problem = Kind.LIVENESS, f"a turn never ends: {hang}\n{stack}"
@@ -117,16 +127,17 @@ def run_seed(seed: int, plan: FaultPlan | None = None) -> tuple[Outcome, World |
         seed=seed,
         kind=kind,
         problem=problem,
-        plan=world.plan,
+        plan=plan,
         found_by=getattr(failure, "checker", type(failure).__name__) if failure else "",
         history=getattr(failure, "history", ()),
         events=tuple(explaining(world.events, failure)) if failure else (),
         trace_hash=world.trace_hash,
         simulated_us=world.scheduler.now_us,
         cpu_seconds=time.process_time() - began,
-        operations=_count_operations(world),
+        operations=_count_operations(world) + checker.counts["searches checked"],
         faults=world.faults if isinstance(world, OutageRun) else world.nemesis.count,
         members=world.members.counts,
+        searches=checker.counts,
     )
     return outcome, world
 
@@ -169,8 +180,10 @@ def describe(outcome: Outcome) -> str:
     again = f"balsadb sim --seed {outcome.seed}" + " --proxy" * outcome.plan.proxy_only
     if outcome.plan.losses:
         again = f"balsadb sim --seed {outcome.seed} --losses"
+    elif outcome.plan.searches:
+        again = f"balsadb sim --seed {outcome.seed} --searches"
     elif outcome.plan.shards:
-        kind = "spreads" if outcome.plan.spreads else "searches" if outcome.plan.searches else "splits"
+        kind = "spreads" if outcome.plan.spreads else "splits"
         again = f"balsadb sim --seed {outcome.seed} --{kind}"
     elif outcome.plan.outages:
         again += " --outages"

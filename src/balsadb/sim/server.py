@@ -16,7 +16,6 @@ from typing import Protocol, cast
 from msgspec import structs
 
 from balsadb.errors import DataError, EntriesLost, LocalFault
-from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.state.cluster_settings import READ_LEASES
 from balsadb.kv.store.metadata import StateMetadata
@@ -311,7 +310,7 @@ class Server:
         if plan.long_reads:
             SlowReads(replica, self._rng, self._long_chance)
         if plan.slow_commands or plan.long_reads:
-            SlowCommands(replica, self._loop, self._rng, self._slow_chance)
+            SlowCommands(replica, self._loop, self._rng, self._slow_chance, plan.slice_ends)
         else:
             replica.machine.meter.on_interval = None
         # SimulatedStore has all methods of StateStore that the checkpoint writer uses.
@@ -372,7 +371,7 @@ class Server:
     def meet(self, other: NodeId) -> None:
         """Record a peer's feature level and identity, as its hello message would announce them."""
         if self.replica is not None:
-            self.replica.levels[other] = NEWEST
+            self.replica.levels[other] = self._world.plan.level
             self.replica.identities[other] = (b"store-%d" % other, f"client:{other}")
 
     def _draw_options(self) -> ReplicaOptions:

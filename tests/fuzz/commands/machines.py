@@ -15,9 +15,10 @@ from balsadb.kv.commands.needs import Need
 from balsadb.kv.protocol.batch import RUN_AS, encode_batch
 from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.features import TYPES
-from balsadb.kv.protocol.limits import LEGACY
-from balsadb.kv.protocol.reply import Blocked, ErrorReply, MapReply, Reply
+from balsadb.kv.protocol.limits import LEGACY, Limits
+from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.kv.protocol.reply_size import value_bytes
+from balsadb.kv.state.observations import Observations
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.headers import is_header
 from balsadb.kv.store.key_encoding import generation_of, is_page
@@ -31,11 +32,13 @@ from balsadb.replica.applying.prefetch import ROUNDS_MAX, Prefetch
 from balsadb.resp.encode import encode_reply
 from balsadb.server.runtime.record_reader import read_rest
 from balsadb.sim.commands import is_repeatable
+from balsadb.sim.search.checker import SearchChecker
+from balsadb.sim.search.model.corpus import State
 from balsadb.storage.state.reading import KEYS_AT_ONCE
 from cycles import no_cycles
 from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
 
-LIMITS = dataclasses.replace(LEGACY, measured_keys=3)
+LIMITS = dataclasses.replace(LEGACY, measured_keys=3, segment_texts=5, tail_texts=2)
 """The current limits allow inputs that take seconds."""
 CACHE_BYTES = 2_000
 PREFETCH_BYTES = 50_000
@@ -66,12 +69,16 @@ def require(holds: bool, promise: str, *details: object) -> None:
 class Machines:
     """Both machines, and the log."""
 
-    def __init__(self) -> None:
+    def __init__(self, limits: Limits = LIMITS) -> None:
+        self._limits = limits
+        self.checker = SearchChecker()
+        self._state: State | None = None
+        """That of the warm machine, while searches follow each other."""
         self.warm = StateMachine([1])
         self._base = MemoryBackend()
         self.cold = StateMachine([1], self._base, None, CACHE_BYTES)
-        self.warm.scale_limits(LIMITS)
-        self.cold.scale_limits(LIMITS)
+        self.warm.scale_limits(self._limits)
+        self.cold.scale_limits(self._limits)
         self._log: list[tuple[int, bytes, object]] = []
         """Time and payload of each entry, and all that the warm machine has shown of it."""
 
@@ -85,7 +92,7 @@ class Machines:
             case Do.FREEZE:
                 self.cold.freeze()
             case Do.WRITE:
-                self._write()
+                write_all(self.cold)
             case Do.RESTART:
                 self._restart()
             case Do.RECOUNT:
@@ -103,6 +110,9 @@ class Machines:
     # ------------------------------------------------------------------ commands
 
     def _entry(self, step: Step) -> list[Reply]:
+        if self._state is not None:
+            self._state.close()
+            self._state = None
         commands, index = list(step.commands), len(self._log) + 1
         askers = [SelectedCaller(0, len(commands), DEFAULT, 0, step.database)] if step.database else []
         sequence = self._next_sequence()
@@ -194,15 +204,16 @@ class Machines:
             room = prefetch.room
 
     def _check_search(self, step: Step) -> None:
-        reply = self._read(step.question.argv, step)
-        if isinstance(reply, ErrorReply):
-            return
-        documents = {}
-        for key in self._read([b"KEYS", b"*"], step):
-            fields, text = self._read([b"HGETALL", key], step), self._read([b"JSON.GET", key], step)
-            if isinstance(fields, MapReply) or isinstance(text, bytes):
-                documents[key] = dict(fields.pairs) if isinstance(fields, MapReply) else text
-        require(step.question.is_answered(reply.resp2, documents), "exact searches", reply.resp2, documents)
+        self._state = self._state or State(self.warm, step.database)
+        replies = []
+        for machine in (self.warm, self.cold):
+            with no_cycles():
+                reply = machine.read(step.question.signed(machine, step.database))
+            raise_failed_read(machine.observed)
+            if encoded(reply) not in replies:
+                self.checker.check(step.question, reply, [self._state])
+            replies.append(encoded(reply))
+        require(replies[0] == replies[1] or "KNN" in step.question.features, "equal replies", *replies)
 
     def _check_usage(self, key: bytes, step: Step) -> None:
         usage = self._read([b"MEMORY", b"USAGE", key, b"SAMPLES", b"0"], step)
@@ -220,26 +231,38 @@ class Machines:
 
     # --------------------------------------------------------------- checkpoints
 
-    def _write(self) -> None:
-        store = self.cold.store
-        self.cold.freeze()
-        while store.checkpoints:
-            checkpoint, batch = store.checkpoints[0], self._base.batch()
-            while store.key_count.count(checkpoint):
-                pass
-            for _ in checkpoint.build(batch):
-                pass
-            self._base.write(batch)
-            store.written(checkpoint)
-        while store.cache.trim():
-            pass
-
     def _restart(self) -> None:
         metadata = decode_metadata(self._base.data) if self._base.data else None
         self.cold = StateMachine([1], self._base, metadata, CACHE_BYTES)
-        self.cold.scale_limits(LIMITS)
+        self.cold.scale_limits(self._limits)
+        self._catch_up()
+
+    def _catch_up(self) -> None:
         for index in range(self.cold.applied_index + 1, len(self._log) + 1):
             self._follow(index)
+
+
+def write_all(machine: StateMachine) -> None:
+    """Make a checkpoint, and write it after the earlier ones."""
+    store = machine.store
+    machine.freeze()
+    while store.checkpoints:
+        checkpoint = store.checkpoints[0]
+        batch = store.base.batch()
+        while store.key_count.count(checkpoint):
+            pass
+        for _ in checkpoint.build(batch):
+            pass
+        store.base.write(batch)
+        machine.written(checkpoint)
+    while store.cache.trim():
+        pass
+
+
+def raise_failed_read(observed: Observations) -> None:
+    """Fail if a read has turned an exception into an error reply."""
+    if observed.failed_reads:
+        raise Finding("no read raises", observed.failed_reads.pop().traceback)
 
 
 def _index_bytes(machine: StateMachine) -> int:

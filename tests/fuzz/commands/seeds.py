@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import traceback
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 
@@ -24,6 +25,10 @@ Watcher = Callable[[Machines, Step, list[Reply]], None]
 class Result:
     steps: list[Step]
     """Those that have run; the last one may have failed."""
+    replay: Callable[[list[Step]], Result]
+    """Runs other steps with the same settings."""
+    counts: Counter[str]
+    """What its searches have reached."""
     error: BaseException | None = None
 
     @property
@@ -40,9 +45,10 @@ class Result:
         return type(self.error.__cause__ or self.error).__name__
 
 
-def run_steps(steps: Iterable[Step], tell: Watcher | None = None) -> Result:
+def run_steps(steps: Iterable[Step], tell: Watcher | None = None, machines: Machines | None = None) -> Result:
     """Run steps on new machines, up to the first that fails."""
-    machines, result = Machines(), Result([])
+    machines = machines or Machines()
+    result = Result([], run_steps, machines.checker.counts)
     try:
         with ending_hangs(lambda: len(result.steps)):
             for step in steps:
@@ -87,7 +93,7 @@ def minimised(failed: Result) -> Result:
     def keeps(steps: list[Step]) -> bool:
         nonlocal failed, left
         left -= 1
-        if left < 0 or (tried := run_steps(steps)).problem != failed.problem:
+        if left < 0 or (tried := failed.replay(steps)).problem != failed.problem:
             return False
         failed = tried
         return True
@@ -120,7 +126,7 @@ def _smaller(step: Step) -> Iterator[Step]:
             yield replace(step, commands=tuple(argv for request in kept for argv in request))
 
 
-def describe(seed: int, failed: Result) -> str:
+def describe(seed: int, failed: Result, target: str = "commands") -> str:
     """Tell all that is needed to understand and repeat a failure."""
     small = minimised(failed)
     return "\n".join(
@@ -129,6 +135,6 @@ def describe(seed: int, failed: Result) -> str:
             "".join(traceback.format_exception(small.error, limit=-12))[-4_000:],
             f"{len(small.steps)} of its {len(failed.steps)} steps fail in the same way:",
             *(f"  {step}" for step in small.steps),
-            f"again: make fuzz TARGET=commands SEED={seed} INPUTS=1",
+            f"again: make fuzz TARGET={target} SEED={seed} INPUTS=1",
         ]
     )

@@ -19,7 +19,9 @@ from balsadb.kv.state.memory_limits import LIMIT, POLICIES, POLICY, of_database
 from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX
 from balsadb.kv.store.key_encoding import key_prefix
 from balsadb.sim.commands import CommandGenerator
-from balsadb.sim.commands.searches import Question, draw_question, draw_write
+from balsadb.sim.search.queries import Queries, Question
+from balsadb.sim.search.vocabulary import Vocabulary
+from balsadb.sim.search.writes import Writes
 
 START_MS = 1_700_000_000_000
 DATABASES = (0, 1)
@@ -56,6 +58,18 @@ class Do(Enum):
     """The search in `question` is compared with the documents."""
     AUDIT = "audit"
     """Digests are compared, and MEMORY USAGE of the keys in the one command."""
+    SUSPEND = "suspended search"
+    """The cold machine opens a read view for `question`. This and the next steps are of `fuzz.searches`."""
+    RESUME = "resume"
+    """Each suspended search goes on until it has counted work `amount` times."""
+    ABORT = "aborted search"
+    """A search is aborted after that many times, and runs again."""
+    ROLL_BACK = "rollback"
+    """The cold machine reverts to what is written, and applies the rest of the log again."""
+    SNAPSHOT = "snapshot"
+    """It takes the state of the warm machine."""
+    SHRINK = "shrink"
+    """Its search cache frees memory and gets another limit, both by `amount`."""
 
 
 @dataclass(frozen=True)
@@ -71,10 +85,11 @@ class Step:
     lone_reads: tuple[tuple[int, list[bytes]], ...] = ()
     """Reads that only the cold machine runs, each at its position in the entry, and again after the entry."""
     question: Question | None = field(default=None, compare=False)
+    amount: int = 0
 
     def __str__(self) -> str:
-        if self.question is not None:
-            return f"search in database {self.database}: {shown(self.question.argv)}"
+        if self.question is not None and self.do is not Do.ENTRY:
+            return f"{self.do.value} in database {self.database}: {shown(self.question.argv)}"
         if self.do not in (Do.ENTRY, Do.READ):
             return self.do.value
         notes = f"at {self.time_ms - START_MS} ms, database {self.database}" + ", prefetched" * self.prefetch
@@ -107,6 +122,9 @@ class Plan:
         self._level = TYPES if seed % 3 == 2 else NEWEST
         self._limits_memory = seed % 4 == 3
         self._searches = seed % 2 == 1
+        vocabulary = Vocabulary(random.Random(f"searches {seed}"), 6)
+        self._writes = Writes(vocabulary)
+        self._queries = Queries(vocabulary)
         self._time_ms = START_MS
         self._database = rng.choice(DATABASES)
 
@@ -188,12 +206,12 @@ class Plan:
 
     def _about_indexes(self) -> Iterator[Step]:
         rng = self._rng
-        writes = [draw_write(rng) for _ in range(rng.choice((1, 3)))]
+        writes = [self._writes.command() for _ in range(rng.choice((1, 3)))]
         header = [EXEC, b"%d" % len(writes)]
         yield self._step(
             Do.ENTRY, *rng.choice((writes, [header, *writes], [[BACKFILL]], [*writes, [BACKFILL]]))
         )
-        yield replace(self._step(Do.SEARCH), question=draw_question(rng))
+        yield replace(self._step(Do.SEARCH), question=self._queries.draw())
 
     def _on_large_keys(self) -> Iterator[Step]:
         """Put many large values on the disk, name them all in one command, and let them go."""

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
+from balsadb.kv.protocol.features import TRANSPARENT
 from balsadb.sim.faults import DRIFT_MAX, FaultPlan
 from mutants.planting import Edit
 
@@ -26,8 +27,8 @@ class Mutant(NamedTuple):
     """For a scripted mutant, the test that must fail, relative to `tests/`."""
     first: int = 0
     """The first seed to try. For a long search, the seed that last found the bug."""
-    fuzzed: bool = False
-    """True when the seeds are those of the fuzzer (`tests/fuzz/commands/`)."""
+    fuzzed: str = ""
+    """The target of the fuzzer whose seeds are tried instead of the simulator's, if any."""
 
 
 def mutant(
@@ -45,9 +46,11 @@ def mutant(
     return Mutant(name, rule, tuple(Edit(*edit) for edit in edits), seeds, focus or {}, "", first)
 
 
-def fuzzed(name: str, rule: str, seeds: int, *edits: tuple[str, str, str]) -> Mutant:
+def fuzzed(
+    name: str, rule: str, seeds: int, *edits: tuple[str, str, str], target: str = "commands"
+) -> Mutant:
     """Describe a bug that the fuzzer of the state machine finds within `seeds` seeds."""
-    return mutant(name, rule, seeds, *edits)._replace(fuzzed=True)
+    return mutant(name, rule, seeds, *edits)._replace(fuzzed=target)
 
 
 def scripted(name: str, rule: str, scenario: str, *edits: tuple[str, str, str]) -> Mutant:
@@ -124,6 +127,8 @@ ROUGH_SPLITS = SPLITS | {
 """Newcomers that fall behind and take snapshots, and leaders that change during a fence."""
 OUTAGES = structs.asdict(FaultPlan(outages=2))
 """Long outages, foreign clusters and restores."""
+SEARCHES = structs.asdict(FaultPlan(searches=True, proxy_only=True, nodes=1, level=TRANSPARENT))
+"""Searches on a single node, whose indexes are converted."""
 FOCUSES = {
     "coups": COUPS,
     "stragglers": STRAGGLING_COUPS,
@@ -147,5 +152,6 @@ FOCUSES = {
     "spreads": SPREADS,
     "rough splits": ROUGH_SPLITS,
     "outages": OUTAGES,
+    "searches": SEARCHES,
 }
 """The fault mixes by name. The unmodified code must pass under each."""

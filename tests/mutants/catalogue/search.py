@@ -1,10 +1,49 @@
 """Search indexes (rules X1 to X3, and R8)."""
 
-from mutants.catalogue.mutant import scripted
+from mutants.catalogue.mutant import SEARCHES, fuzzed, mutant, scripted
 
 _TESTS = "kv/search/test_indexes.py::"
 
 SEARCH_BUGS = (
+    mutant(
+        "a phrase is found in a text that was replaced",
+        "X3",
+        30,
+        ("kv.search.evaluation.postings:Window.positions", " & self._live()", ""),
+        focus=SEARCHES,
+    ),
+    mutant(
+        "scores count the old entries of converted documents",
+        "X2",
+        30,
+        ("kv.search.evaluation.unconverted:Unconverted.counts", "if not self._old.is_exact:", "if False:"),
+        focus=SEARCHES,
+    ),
+    fuzzed(
+        "postings count twice while their segment is merged",
+        "X1",
+        60,
+        ("kv.search.segments.reader:Segments.postings", "max(first, segment.unmerged)", "first"),
+        target="searches",
+    ),
+    fuzzed(
+        "a compaction removes a word that another segment has",
+        "X1",
+        60,
+        ("kv.search.segments.vocabulary:Vocabulary.remove", "value - 1", "max(0, value - 2)"),
+        target="searches",
+    ),
+    fuzzed(
+        "a read view uses the cached tail of a later state",
+        "X3",
+        60,
+        (
+            "kv.search.evaluation.segment_cache:SegmentCache.tail",
+            "known.sealed != segment.sealed or known.slots > segment.slots",
+            "known.sealed < segment.sealed",
+        ),
+        target="searches",
+    ),
     scripted(
         "an expired key stays in its index",
         "X1",

@@ -18,11 +18,17 @@ class SlowCommands:
     """Injects delays: each time a command counts units of work, it is delayed with probability `chance()`."""
 
     def __init__(
-        self, replica: Replica, loop: ProcessLoop, rng: random.Random, chance: Callable[[], float]
+        self,
+        replica: Replica,
+        loop: ProcessLoop,
+        rng: random.Random,
+        chance: Callable[[], float],
+        slice_ends: float,
     ) -> None:
         self._loop = loop
         self._rng = rng
         self._chance = chance
+        self._slice_ends = slice_ends
         meter = replica.machine.meter
         assert meter.on_interval is not None
         self._offer_yield = meter.on_interval
@@ -35,5 +41,7 @@ class SlowCommands:
                 self._offer_yield()
 
     def _use_up_slice(self) -> bool:
+        if self._slice_ends < 1 and self._rng.random() >= self._slice_ends:
+            return False
         self._loop.compute(int(SLICE_SECONDS * 1e6))
         return True

@@ -31,7 +31,6 @@ from balsadb.sim.shards.census import Census
 from balsadb.sim.shards.group import Group
 from balsadb.sim.shards.mover import Mover
 from balsadb.sim.shards.operator import Librarian, Revoker, Splitter
-from balsadb.sim.shards.searcher import Searcher
 from balsadb.sim.shards.server import ShardServer, start_from
 from balsadb.sim.trace import Event
 from balsadb.sim.watched import Reference, WatchedMachine
@@ -148,8 +147,6 @@ class SplitWorld(Group):
         if plan.spreads:
             self.movers.append(Census(outside, self._fork(rng)))
             return
-        if plan.searches:
-            self.movers.append(Searcher(outside, self._fork(rng)))
         if rng.random() < 0.6:
             self._beginnings.append(Revoker(self, self._fork(rng)).begin)
         if rng.random() < 0.3:

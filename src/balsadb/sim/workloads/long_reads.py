@@ -118,5 +118,5 @@ class LongReadClient(Visitor):
 
 def make_long_readers(world: WorldView, seed: int, first: int) -> list[LongReadClient]:
     """Return the clients that a run's plan asks for, numbered from `first`."""
-    numbers = range(first, first + READERS * bool(world.plan.long_reads))
+    numbers = range(first, first + READERS * bool(world.plan.long_reads and not world.plan.searches))
     return [LongReadClient(world, one, random.Random(f"long reads of {seed} {one}")) for one in numbers]

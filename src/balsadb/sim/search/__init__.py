@@ -1,0 +1,1 @@
+"""Random documents and searches, and a model that checks the answers. The fuzzer and the tests use it too."""

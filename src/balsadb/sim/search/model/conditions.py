@@ -1,0 +1,140 @@
+"""Whether one document meets a condition, and with which score."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cache, cached_property
+from math import inf, log, log2
+
+from balsadb.sim.search.model.corpus import Corpus
+from balsadb.sim.search.model.documents import Document
+
+
+class Condition:
+    """A part of a query."""
+
+    def score(self, document: Document) -> float | None:
+        """Return the score of a document; None if it does not match."""
+        raise NotImplementedError
+
+    def positions(self, document: Document) -> list[int] | None:
+        """Return where a word, or a union of words, occurs. Other conditions have no positions."""
+        return None
+
+
+@dataclass
+class Filter(Condition):
+    """A condition that adds nothing to the score."""
+
+    test: Callable[[Document], bool]
+
+    def score(self, document: Document) -> float | None:
+        """Return 0 for a match."""
+        return 0.0 if self.test(document) else None
+
+
+@dataclass
+class Bonus(Condition):
+    """`~inner`."""
+
+    inner: Condition
+
+    def score(self, document: Document) -> float:
+        """Return the inner score, or 0."""
+        return self.inner.score(document) or 0.0
+
+
+class Word(Condition):
+    """All forms of a word. `test` takes a field's name and a word of a document."""
+
+    def __init__(self, corpus: Corpus, scorer: bytes, test: Callable[[str, str], bool]) -> None:
+        self._corpus = corpus
+        self._scorer = scorer
+        self._test = cache(test)
+        self._weights = {field.name.decode(): field.weight for field in corpus.schema.fields}
+
+    def positions(self, document: Document) -> list[int]:
+        """Return the positions of its forms."""
+        return [at for at, pair in enumerate(document.words) if self._test(*pair)]
+
+    def frequency(self, document: Document) -> float:
+        """Return the number of occurrences, each with the weight of its field."""
+        return sum(self._weights[document.words[at][0]] for at in self.positions(document))
+
+    @cached_property
+    def _statistics(self) -> tuple[int, int, float]:
+        counted = self._corpus.counted
+        total = max(1, len(counted))
+        having = max(1, sum(1 for one in counted if self.positions(one)))
+        return total, having, max(1, sum(one.length for one in counted)) / total
+
+    def score(self, document: Document) -> float | None:
+        """Return the score by the scorer's formula."""
+        if not self.positions(document):
+            return None
+        frequency = self.frequency(document)
+        total, having, mean_length = self._statistics
+        if self._scorer == b"DISMAX":
+            return frequency
+        if self._scorer.startswith(b"TFIDF"):
+            norm = document.greatest_frequency if self._scorer == b"TFIDF" else document.length
+            return log2(1 + total / having) * frequency / norm
+        saturation = 1.2 * (0.25 + 0.75 * document.length / mean_length)
+        return log((total + 1) / (having + 0.5)) * 2.2 * frequency / (frequency + saturation)
+
+
+@dataclass
+class Union(Condition):
+    """`a | b`."""
+
+    parts: list[Condition]
+    takes_best: bool
+
+    def score(self, document: Document) -> float | None:
+        """Return the sum of the matching parts' scores, or the best of them."""
+        scores = [score for part in self.parts if (score := part.score(document)) is not None]
+        if not scores:
+            return None
+        return max(scores) if self.takes_best else sum(scores)
+
+    def positions(self, document: Document) -> list[int] | None:
+        """Return the positions of all parts, if all are words."""
+        each = [part.positions(document) for part in self.parts]
+        return None if None in each else [at for some in each for at in some or ()]
+
+
+@dataclass
+class Intersection(Condition):
+    """`a b`, with at most `slop` other words between its words."""
+
+    parts: list[Condition]
+    slop: float = inf
+    in_order: bool = False
+    weight: float = 1.0
+
+    def score(self, document: Document) -> float | None:
+        """Return the weighted sum of the parts' scores."""
+        scores = [score for part in self.parts if (score := part.score(document)) is not None]
+        return (
+            self.weight * sum(scores) if len(scores) == len(self.parts) and self._is_near(document) else None
+        )
+
+    def positions(self, document: Document) -> list[int] | None:
+        """Return the positions of a weighted word."""
+        return self.parts[0].positions(document) if len(self.parts) == 1 else None
+
+    def _is_near(self, document: Document) -> bool:
+        """Try every choice of one position for each word."""
+        words = [some for part in self.parts if (some := part.positions(document)) is not None]
+        if len(words) < 2 or (self.slop == inf and not self.in_order):
+            return True
+        spans = {(at, at) for at in words[0]}
+        for some in words[1:]:
+            spans = {
+                (min(first, at), max(last, at))
+                for first, last in spans
+                for at in some
+                if at > last or not self.in_order
+            }
+        return any(last - first + 1 - len(words) <= self.slop for first, last in spans)
