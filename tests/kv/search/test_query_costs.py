@@ -269,7 +269,7 @@ def test_a_long_question_leaves_the_live_state_before_it_reads_a_word(sizes, pag
     assert plain(machine.read(search("rare")))[0] == 40
     pages_read.clear()
     with pytest.raises(ReadIsLong):
-        machine.read(search("|".join(["common"] * 9)))
+        machine.read(search("|".join(["common"] * 12)))
     machine.abort_read()
     assert not pages_read
 

@@ -11,7 +11,7 @@ from balsadb.kv.state.keyspace import Keyspace
 LONG_UNITS: Final = 1_024
 """With this much work, a search would hardly end within the time slice of its turn."""
 _WORD_UNITS: Final = 100
-_SEGMENT_UNITS: Final = 6
+_SEGMENT_UNITS: Final = 3
 """The work for a word of a query, and for that word in each segment."""
 _WORD: Final = re.compile(rb"(?<![@{\w\x80-\xff])[A-Za-z\x80-\xff]")
 _READ_BYTES: Final = 1_024

@@ -13,7 +13,13 @@ from balsadb.kv.search.schema import NO_STEM
 from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, field_of, words_in
 from balsadb.kv.search.text_conditions import Word
 from balsadb.kv.search.words.stem_cache import stem_table
-from balsadb.kv.search.words.stems import LIKE_ENGLISH, StemTable, english_prefixes, stemmer
+from balsadb.kv.search.words.stems import (
+    LIKE_ENGLISH,
+    StemTable,
+    english_candidates,
+    english_prefixes,
+    stemmer,
+)
 from balsadb.kv.search.words.tokenizers import ASCII, decoded, encoded, term_of
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import Range, end_of
@@ -78,7 +84,7 @@ class Expansion:
                 yield from self._accented(exact)
             for field in sorted(stemming):
                 if is_english:
-                    yield from (list(map(term_of, keys)) for keys in self._keys([field], prefixes))
+                    yield from (english_candidates(keys, stems) for keys in self._keys([field], prefixes))
                 else:
                     self._stems = self._stems or stem_table(self._space, self._index)
                     yield from self._stems.candidates(field, stems)
@@ -128,7 +134,7 @@ class Expansion:
         for prefix in prefixes:
             for field in fields:
                 for keys in self._index.vocabulary(words_in(field) + prefix):
-                    self._meter.add(1 + len(keys) // 16)
+                    self._meter.add(1 + len(keys) // 8)
                     yield keys
 
     def _accented(self, prefix: bytes) -> Iterator[list[bytes]]:
@@ -163,7 +169,7 @@ class Expansion:
         found: set[bytes] = set()
         for terms in candidates:
             self._meter.add(len(terms) // 2)
-            found.update(filter(passes, terms))
+            found.update(filter(passes, set(terms) - found))
             if found and self._listed + len(found) > LISTED_MAX:
                 return None
         self._listed += len(found)

@@ -24,7 +24,7 @@ SCALED: Final[dict[str, dict[str, tuple[int, ...]]]] = {
     },
     "evaluation.entries": {"ROW_ENTRIES": (1, 2, 1_000), "LISTED_ENTRIES": (1, 5), "_ROWS_AT_ONCE": (2,)},
     "evaluation.evaluator": {"SELECTIVE_ENTRIES": (0, 4), "KEPT_POSTINGS": (0, 10)},
-    "evaluation.parts": {"FEW_SEGMENTS": (0, 2), "_LOOKUP_SEGMENTS": (0,)},
+    "evaluation.parts": {"GROUPED_SEGMENTS": (1, 3), "GROUPED_TERMS": (0, 4), "_LOOKUP_SEGMENTS": (0,)},
     "evaluation.postings": {"WINDOW_ITEMS": (1, 20)},
     "evaluation.scopes": {"BATCH_ITEMS": (200, 1_000)},
     "evaluation.segment_cache": {

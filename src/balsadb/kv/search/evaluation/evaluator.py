@@ -59,13 +59,20 @@ class Evaluator:
             return self._intersection(condition, among)
         if isinstance(condition, AnyOf):
             takes_greatest = self._scorer is not None and self._scorer.takes_greatest
-            return arrays.union((self.find(part, among) for part in condition.parts), takes_greatest)
+            return arrays.union(self._alternatives(condition, among), takes_greatest)
         every = Found(self._scope.everything() if among is None else among)
         if isinstance(condition, Not):
             return arrays.without(every, self.find(condition.inner, among).numbers)
         if isinstance(condition, Optional) and self._scorer is not None:
             return arrays.union([every, self.find(condition.inner, among)])
         return every
+
+    def _alternatives(self, union: AnyOf, among: Numbers | None) -> Iterator[Found]:
+        for part in union.parts:
+            if isinstance(part, Word) and among is None:
+                yield from self._pieces(part, None)
+            else:
+                yield self.find(part, among)
 
     def _intersection(self, condition: AllOf, among: Numbers | None) -> Found:
         arrays = self._arrays
@@ -116,6 +123,11 @@ class Evaluator:
         return sum([len(some.numbers) for some in self._frequencies(word)])
 
     def _word(self, word: Word, among: Numbers | None) -> Found:
+        found = self._arrays.union(self._pieces(word, among))
+        return found if among is None else self._arrays.both(found, Found(among))
+
+    def _pieces(self, word: Word, among: Numbers | None) -> list[Found]:
+        """Return the documents with a word in no order; at least those among some."""
         arrays = self._arrays
         scorer = self._scorer
         counted = list(self._frequencies(word))
@@ -127,8 +139,7 @@ class Evaluator:
         # An empty text has an entry, and no posting.
         if empty := [self._empty_terms[at] for at in word.places(self._empty_terms, arrays.meter)]:
             pieces.append(Found(self._scope.having(Terms((term, end_of(term)) for term in empty), among)))
-        found = arrays.union(pieces)
-        return found if among is None else arrays.both(found, Found(among))
+        return pieces
 
     def _near(self, near: Near, found: Found) -> Found:
         """Keep the documents in which the parts that are words are near each other."""

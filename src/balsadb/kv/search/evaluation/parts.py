@@ -4,23 +4,25 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
-from itertools import chain, groupby
+from itertools import accumulate, chain, groupby
 from typing import Final, NamedTuple, TypeAlias
 
 import numpy as np
 
 from balsadb.kv.search.evaluation.arrays import Arrays, Numbers
-from balsadb.kv.search.evaluation.segment_cache import SegmentCache
+from balsadb.kv.search.evaluation.segment_cache import Group, SegmentCache
 from balsadb.kv.search.segments.reader import Segment
-from balsadb.kv.search.segments.texts import HEADER, Text, header_of, invert
+from balsadb.kv.search.segments.texts import HEADER, POSITION_BITS, Text, header_of, invert
 from balsadb.kv.search.terms import FIELD_BYTES, GAP, WORD_END, Row
 from balsadb.kv.search.text_conditions import Word
 from balsadb.kv.store.key_encoding import Range, end_of
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import SLICE_ITEMS, sort
 
-FEW_SEGMENTS: Final = 48
-"""If most of so many are read anyway, to try a term in each is cheaper than to ask the vocabulary."""
+GROUPED_SEGMENTS: Final = 32
+"""So many cached segments share a directory."""
+GROUPED_TERMS: Final = 128
+"""A word with more terms is read segment by segment."""
 _INVERTED_BYTES: Final = 160
 """The memory of a term in an inverted text."""
 _LOOKUP_SEGMENTS: Final = 8
@@ -39,7 +41,24 @@ class Slots(NamedTuple):
     position_bits: int
 
 
-Part: TypeAlias = tuple[Slots, Postings]
+class Pieces(NamedTuple):
+    """The postings of a word in several segments, whose slots are numbered through."""
+
+    slots: Slots
+    terms: list[tuple[bytes, list[bytes], list[int]]]
+    """A term, its postings in some runs, and the first slot of each run's segment."""
+
+
+class _Stretch(NamedTuple):
+    """Neighbouring segments that are all cached."""
+
+    slots: Slots
+    groups: list[Group]
+    tail_first: int | None
+    """The first slot of the segment that has the tail."""
+
+
+Part: TypeAlias = tuple[Slots, Postings] | Pieces
 
 
 class _Inverted:
@@ -64,30 +83,81 @@ class StoredParts:
         self._meter = meter
         self._all: list[Segment] | None = None
         self._slots: dict[int, Slots] = {}
+        self._stretches: list[_Stretch | list[Segment]] | None = None
         self._tail = _Inverted([], {}, meter)
 
     def of(self, word: Word) -> Iterator[Part]:
         """Yield the segments that may have a word."""
-        if not len(self._segments):
-            return
         anywhere: list[Range] = []
         listed: defaultdict[int, list[Range]] = defaultdict(list)
-        count = len(self._segments)
+        if not (count := len(self._segments)):
+            return
+        may_group = (
+            word.check is None and len(word.ranges) <= GROUPED_TERMS and all(map(_is_term, word.ranges))
+        )
+        is_grouped = may_group and self._stretches is not None and list not in map(type, self._stretches)
         for span in word.ranges:
-            is_common = count <= FEW_SEGMENTS and 2 * len(listed) > count
-            if (
-                having := self._segments.having(span[0]) if _is_term(span) and not is_common else None
-            ) is None:
+            if is_grouped:
+                break
+            if (having := self._segments.having(span[0]) if _is_term(span) else None) is None:
                 anywhere.append(span)
                 self._meter.add(1)
             else:
                 self._meter.reserve(8 * len(having))
                 for number in having:
                     listed[number].append(span)
+            is_grouped = may_group and (bool(anywhere) or 2 * len(listed) > count)
+        if is_grouped:
+            yield from self._grouped(word)
+            return
         for segment in self._chosen(None if anywhere else listed):
             if segment.live:
-                ranges = sorted(anywhere + listed[segment.number])
+                ranges = sorted(anywhere + listed[segment.number]) if listed else anywhere
                 yield self._open(segment), self._postings(segment, ranges, word)
+
+    def _grouped(self, word: Word) -> Iterator[Part]:
+        """Yield all segments, and those that are cached many at a time."""
+        if self._stretches is None:
+            neighbours = groupby(self._chosen(None), lambda segment: segment.number // GROUPED_SEGMENTS)
+            self._stretches = [one for _, some in neighbours for one in self._stretch(list(some)) if one]
+        for stretch in self._stretches:
+            if isinstance(stretch, list):
+                yield from ((self._open(one), self._postings(one, word.ranges, word)) for one in stretch)
+                continue
+            terms = []
+            for directory, postings, firsts in stretch.groups:
+                for term, _ in word.ranges:
+                    runs, places = directory.places(term)
+                    if runs:
+                        datas = [postings[run][place] for run, place in zip(runs, places, strict=True)]
+                        terms.append((term, datas, list(map(firsts.__getitem__, runs))))
+                    self._meter.add(1 + len(runs) // 8)
+            if stretch.tail_first is not None:
+                terms += [(term, [data], [stretch.tail_first]) for term, data in self._tail.postings(word)]
+            yield Pieces(stretch.slots, terms)
+
+    def _stretch(self, segments: list[Segment]) -> list[_Stretch | list[Segment]]:
+        """Return those of some segments that are cached, and the others."""
+        cached: list[Segment] = []
+        others: list[Segment] = []
+        for segment in segments:
+            self._open(segment)
+            (cached if self._cache.has(segment) else others).append(segment)
+        if not cached:
+            return [segments]
+        members = list(zip(cached, accumulate([one.slots for one in cached], initial=0), strict=False))
+        # The runs of the newest segments change often, so each has a directory of its own.
+        merged = [one for one in members if one[0].sealed and not one[0].runs]
+        groups = []
+        for some in filter(None, [merged, *[[one] for one in members if one[0].runs]]):
+            if (group := self._cache.group(some)) is None:
+                return [segments]
+            groups.append(group)
+        headers, lives, _ = zip(*map(self._open, cached), strict=True)
+        self._meter.reserve(sum(map(len, headers)))
+        last, first = members[-1]
+        slots = Slots(b"".join(headers), b"".join(lives), POSITION_BITS)
+        return [_Stretch(slots, groups, first if last.sealed < last.slots else None), others]
 
     def _chosen(self, numbers: Collection[int] | None) -> Iterable[Segment]:
         """Return at least the live ones of some segments, or of all."""

@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from balsadb.kv.search.evaluation.arrays import NO_NUMBERS, SORT_PASSES, Arrays, Numbers, Scores, contains
-from balsadb.kv.search.evaluation.parts import Part, Slots
+from balsadb.kv.search.evaluation.parts import Part, Pieces, Postings, Slots
 from balsadb.kv.search.schema import Schema
 from balsadb.kv.search.terms import FIELD_BYTES, field_of
 
@@ -38,21 +38,22 @@ class Window:
 
     def __init__(self) -> None:
         self._parts: list[Slots] = []
-        self._fields: defaultdict[bytes, list[tuple[bytearray, int, int]]] = defaultdict(list)
-        """For each field and segment: the postings, the first slot, and the bits of a position."""
+        self._fields: dict[bytes, tuple[list[bytes | bytearray], list[int], list[int]]] = {}
+        """For each field: pieces of postings, with the first slot and the bits of a position for each."""
         self.slots = 0
         self.postings = 0
 
     def add(self, part: Part) -> None:
-        """Read the postings of a segment."""
-        slots, postings = part
-        fields: defaultdict[bytes, bytearray] = defaultdict(bytearray)
-        for term, data in postings:
-            fields[term[:FIELD_BYTES]] += data
-        for field, joined in fields.items():
-            self._fields[field].append((joined, self.slots, slots.position_bits))
-            self.postings += len(joined) // _POSTING_BYTES
-        if fields:
+        """Read the postings of some segments."""
+        slots = part[0]
+        before = self.postings
+        for term, datas, firsts in part.terms if isinstance(part, Pieces) else _by_field(part[1]):
+            all_datas, all_firsts, bits = self._fields.setdefault(term[:FIELD_BYTES], ([], [], []))
+            all_datas += datas
+            all_firsts += map(self.slots.__add__, firsts) if self.slots else firsts
+            bits += [slots.position_bits] * len(datas)
+            self.postings += sum(map(len, datas)) // _POSTING_BYTES
+        if self.postings > before:
             self._parts.append(slots)
             self.slots += len(slots.live)
 
@@ -63,7 +64,7 @@ class Window:
 
     def _unpack(self, field: bytes) -> tuple[Numbers, NDArray[Any], Any]:
         """Return the slot of each posting of a field, the postings, and the bits of their positions."""
-        datas, firsts, bits = zip(*self._fields[field], strict=True)
+        datas, firsts, bits = self._fields[field]
         postings = np.frombuffer(b"".join(datas), "<u4")
         counts = np.fromiter(map(len, datas), np.int64) // _POSTING_BYTES
         shifts = np.int64(bits[0]) if len(set(bits)) == 1 else np.array(bits).repeat(counts)
@@ -79,14 +80,18 @@ class Window:
 
     def frequencies(self, schema: Schema) -> Frequencies:
         """Count the postings of each live text. No rounding depends on how texts are divided."""
-        fields = {field: self._unpack(field)[0] for field in sorted(self._fields)}
-        has_word = np.zeros(self.slots, np.bool_)
-        for slots in fields.values():
-            has_word[slots] = True
-        chosen = np.flatnonzero(has_word & self._live())
+        fields = {field: np.sort(self._unpack(field)[0].astype(np.int32)) for field in sorted(self._fields)}
+        first, *others = fields.values()
+        chosen, counts = _runs(np.sort(np.concatenate([first, *others])) if others else first)
         weighted = np.zeros(len(chosen))
         for field, slots in fields.items():
-            weighted += schema.fields[field_of(field)].weight * np.bincount(slots, None, self.slots)[chosen]
+            if others:
+                counts = np.bincount(slots, None, self.slots)[chosen]
+            weighted += schema.fields[field_of(field)].weight * counts
+        if any(0 in part.live for part in self._parts):
+            is_live = self._live()[chosen]
+            chosen = chosen[is_live]
+            weighted = weighted[is_live]
         header = self._header().take(chosen)
         return Frequencies(header["number"], weighted, header["length"], header["peak"])
 
@@ -101,6 +106,22 @@ class Window:
             kept = np.flatnonzero(is_wanted[slots])
             found.append(among.searchsorted(numbers[slots[kept]]) << _POSITION_BITS | positions[kept])
         return np.concatenate(found)
+
+
+def _by_field(postings: Postings) -> list[tuple[bytes, list[Any], list[int]]]:
+    """Join the postings of a segment, of which a prefix may have thousands."""
+    fields: defaultdict[bytes, bytearray] = defaultdict(bytearray)
+    for term, data in postings:
+        fields[term[:FIELD_BYTES]] += data
+    return [(field, [joined], [0]) for field, joined in fields.items()]
+
+
+def _runs(slots: NDArray[Any]) -> tuple[NDArray[Any], Numbers]:
+    """Return the distinct ones of some sorted slots, and how often each occurs."""
+    is_edge = np.ones(len(slots) + 1, np.bool_)
+    np.not_equal(slots[1:], slots[:-1], out=is_edge[1:-1])
+    edges = is_edge.nonzero()[0]
+    return slots[edges[:-1]], edges[1:] - edges[:-1]
 
 
 def windows(parts: Iterable[Part]) -> Iterator[Window]:

@@ -14,6 +14,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from balsadb.kv.search.evaluation.arrays import SORT_PASSES, Arrays
+from balsadb.kv.search.evaluation.directory import Directory
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.segments.reader import Segment
 from balsadb.kv.search.segments.texts import HEADER, header_of, invert
@@ -37,7 +39,7 @@ _TAIL_WORD_BYTES: Final = 64
 _BLOCK_BYTES: Final = 112
 _SEGMENTS_MAX: Final = 16_384
 _SEGMENT_BYTES: Final = 512
-_WORD_BYTES: Final = 8
+_WORD_BYTES: Final = 10
 """What a word of a segment usually takes, with its share of the terms."""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -51,19 +53,21 @@ class _Run:
         self._lasts: list[bytes] = []
         self._blocks: list[bytes] = []
         self._block_terms = BLOCK_TERMS
-        self._starts = array("I", [0])
+        self.starts = array("I", [0])
+        self.hashes = array("q")
         postings = bytearray()
         self.size = 0
         while block := list(islice(items, BLOCK_TERMS)):
             meter.add(3)
             terms, datas = zip(*block, strict=True)
+            self.hashes.extend(map(hash, terms))
             self._lasts.append(terms[-1])
             self._blocks.append(_encode(terms))
-            self._starts.extend(accumulate(map(len, datas), initial=self._starts.pop()))
+            self.starts.extend(accumulate(map(len, datas), initial=self.starts.pop()))
             postings += b"".join(datas)
             self.size += _BLOCK_BYTES + len(self._blocks[-1]) + len(terms[-1])
-        self._postings = bytes(postings)
-        self.size += len(postings) + self._starts.itemsize * len(self._starts)
+        self.postings = bytes(postings)
+        self.size += len(postings) + (self.starts.itemsize + self.hashes.itemsize) * len(self.starts)
 
     def read(self, ranges: list[Range], found: list[tuple[bytes, bytes]]) -> None:
         """Append the start of each of some sorted ranges that has terms, and the postings of all of them."""
@@ -80,7 +84,7 @@ class _Run:
                 block = bisect_left(lasts, end, block, len(lasts) - 1)
                 terms = _decode(self._blocks[block])
             if start < (stop := block * self._block_terms + bisect_left(terms, end)):
-                found.append((first, self._postings[self._starts[start] : self._starts[stop]]))
+                found.append((first, self.postings[self.starts[start] : self.starts[stop]]))
 
 
 class Tail(NamedTuple):
@@ -91,6 +95,15 @@ class Tail(NamedTuple):
     header: bytes
     terms: list[bytes]
     postings: dict[bytes, bytes]
+
+
+class Group(NamedTuple):
+    """Copied segments with one directory."""
+
+    directory: Directory
+    postings: list[bytes]
+    firsts: list[int]
+    """For each run, its postings and the number that its segment's first slot has in a search."""
 
 
 class _Copy:
@@ -105,13 +118,20 @@ class _Copy:
         self.runs: list[_Run] = []
         """Run 0 if `is_merged`, or else those from 1 on."""
         self.sealed_size = 0
+        self.directory: Directory | None = None
+        """For the runs of this segment, and perhaps of the next ones."""
         self.tail: Tail | None = None
         self.tail_size = 0
 
     @property
     def size(self) -> int:
         """Its memory."""
-        return _SEGMENT_BYTES + self.sealed_size + self.tail_size
+        return (
+            _SEGMENT_BYTES
+            + self.sealed_size
+            + self.tail_size
+            + (self.directory.size if self.directory else 0)
+        )
 
     def runs_of(self, segment: Segment) -> list[_Run] | None:
         """Return the runs with exactly the sealed slots of a segment; None if some are missing."""
@@ -166,6 +186,34 @@ class SegmentCache:
             self._space.meter.add(1 + len(ranges) // 2)
             run.read(ranges, found)
         return found
+
+    def has(self, segment: Segment) -> bool:
+        """Tell whether all sealed slots of a segment are copied."""
+        copy = self._copies.get((*self._index_name, segment.number))
+        return copy is not None and copy.runs_of(segment) is not None
+
+    def group(self, members: list[tuple[Segment, int]]) -> Group | None:
+        """Return some segments, each given with its first slot, as a group. None if one is not copied."""
+        runs: list[_Run] = []
+        firsts: list[int] = []
+        name = []
+        for segment, first in reversed(members):
+            copy = self._copies.get((*self._index_name, segment.number))
+            if copy is None or not (some := copy.runs_of(segment)):
+                return None
+            runs += some
+            firsts += [first] * len(some)
+            name.append((segment.number, segment.sealed, len(some)))
+        assert copy is not None
+        if (directory := copy.directory) is None or directory.name != name:
+            hashes = [run.hashes for run in runs]
+            starts = [run.starts for run in runs]
+            size = sum(map(len, hashes))
+            directory = Arrays(self._space.meter).run(
+                size, Directory, name, hashes, starts, passes=2 * SORT_PASSES
+            )
+            copy.directory = directory
+        return Group(directory, [run.postings for run in runs], firsts)
 
     def tail(self, segment: Segment) -> Tail:
         """Return the unsealed slots of a segment that is open. Only texts that are new are inverted."""
@@ -236,6 +284,7 @@ class SegmentCache:
         header = self.segments.header(segment)
         # The search can't be suspended from here on.
         copy.runs = runs
+        copy.directory = None
         copy.header = header
         copy.is_merged = not segment.runs
         copy.sealed_size = len(header) + sum([run.size for run in runs])

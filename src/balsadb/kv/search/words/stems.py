@@ -10,6 +10,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import cache
+from itertools import compress, filterfalse
 from typing import Any, Final, TypeAlias
 from zlib import crc32
 
@@ -33,11 +34,16 @@ Stems: TypeAlias = Callable[[bytes], set[bytes]]
 
 
 @cache
-def stemmer(language: bytes, tokenizer: Tokenizer) -> Stems:
-    """Return a function that gives the folded stems of a word, as it is written and without its accents."""
+def _snowball(language: bytes) -> Any:
     import Stemmer
 
-    snowball: Any = Stemmer.Stemmer((ENGLISH if language in LIKE_ENGLISH else language).decode(), 0)
+    return Stemmer.Stemmer(language.decode(), 0)
+
+
+@cache
+def stemmer(language: bytes, tokenizer: Tokenizer) -> Stems:
+    """Return a function that gives the folded stems of a word, as it is written and without its accents."""
+    snowball = _snowball(ENGLISH if language in LIKE_ENGLISH else language)
 
     def stem_of(word: bytes) -> bytes:
         try:
@@ -50,6 +56,16 @@ def stemmer(language: bytes, tokenizer: Tokenizer) -> Stems:
         return {stem_of(word)} if folded == word else {stem_of(word), stem_of(folded)}
 
     return stems_of
+
+
+def english_candidates(keys: list[bytes], stems: set[bytes]) -> list[bytes]:
+    """Return at least those terms of some vocabulary keys that have a stem. ASCII is stemmed in one call."""
+    plain = list(filter(bytes.isascii, keys))
+    theirs = _snowball(ENGLISH).stemWords([key[FIELD_BYTES:-1] for key in plain])
+    return [
+        *compress(plain, map(stems.__contains__, theirs)),
+        *map(term_of, filterfalse(bytes.isascii, keys)),
+    ]
 
 
 def english_prefixes(stem: bytes) -> list[bytes]:
