@@ -273,6 +273,7 @@ bench: $(NATIVE_READY) $(VENV)/.with-bench
 	$(NATIVE)/bin/python benchmarks/text.py $(if $(PGVECTOR),--postgres $(PGVECTOR))
 	$(NATIVE)/bin/python benchmarks/text.py --million
 	$(NATIVE)/bin/python benchmarks/vectors.py $(if $(PGVECTOR),--postgres $(PGVECTOR))
+	$(NATIVE)/bin/python benchmarks/vectors.py --million
 
 # Mixes of heavy readers for MINUTES (default 20), which must neither stall a node nor exhaust its memory. SEED=n repeats
 # a run, BUILD=native uses the compiled package, ONLY="JSON. KEYS" selects reads, and DIRECTORY keeps the loaded data.

@@ -1,6 +1,7 @@
 """Real embeddings: all-MiniLM-L6-v2 over the glosses of Princeton's WordNet (Debian's wordnet-base).
 
-The model comes from Hugging Face. The vectors are computed once, which takes minutes, and kept in build/.
+The quantized model comes from Hugging Face, and reads the first 16 tokens of each gloss. The vectors are
+computed once, which takes minutes, and kept in build/.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ MODEL = "Xenova/all-MiniLM-L6-v2"
 WORDNET = Path("/usr/share/wordnet")
 KEPT = Path(__file__).parents[1] / "build/embeddings.npy"
 REAL = 100_200
-_BATCH = 128
+_BATCH = 32
+_TOKENS = 16
 
 
 def glosses() -> list[str]:
@@ -33,20 +35,22 @@ def embed(texts: list[str]) -> Any:
     """Return a vector of length 1 for each text."""
     import onnxruntime
     from huggingface_hub import hf_hub_download
-    from tokenizers import Padding, Tokenizer
+    from tokenizers import Tokenizer
 
     tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json")).compile()
     options = onnxruntime.SessionOptions()
-    options.add_session_config_entry("session.intra_op.allow_spinning", "0")
-    model = onnxruntime.InferenceSession(hf_hub_download(MODEL, "onnx/model.onnx"), options)
-    lengths = [len(one.ids) for one in tokenizer.encode_batch(texts, padding=None)]
-    order, vectors = np.argsort(lengths), np.zeros((len(texts), 384), np.float32)
-    for start in range(0, len(texts), _BATCH):
-        some = order[start : start + _BATCH]
-        tokens = tokenizer.encode_batch([texts[at] for at in some], padding=Padding())
-        ids, mask = np.array([one.ids for one in tokens]), np.array([one.attention_mask for one in tokens])
-        states = model.run(None, {"input_ids": ids, "attention_mask": mask, "token_type_ids": 0 * ids})[0]
-        vectors[some] = (states * mask[:, :, None]).sum(axis=1)
+    options.intra_op_num_threads = 1
+    model = onnxruntime.InferenceSession(hf_hub_download(MODEL, "onnx/model_quantized.onnx"), options)
+    tokens = [list(one.ids) for one in tokenizer.encode_batch(texts, padding=None)]
+    tokens = [[*ids[:-1][: _TOKENS - 1], ids[-1]] for ids in tokens]
+    vectors = np.zeros((len(texts), 384), np.float32)
+    for length in range(_TOKENS + 1):
+        places = [at for at, ids in enumerate(tokens) if len(ids) == length]
+        for start in range(0, len(places), _BATCH):
+            some = places[start : start + _BATCH]
+            ids = np.array([tokens[at] for at in some])
+            inputs = {"input_ids": ids, "attention_mask": np.ones_like(ids), "token_type_ids": 0 * ids}
+            vectors[some] = model.run(None, inputs)[0].sum(axis=1)
     return vectors / np.linalg.norm(vectors, axis=1, keepdims=True)
 
 

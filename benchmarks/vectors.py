@@ -1,6 +1,7 @@
 """Measures vector search beside pgvector, and writes the table into docs/performance.md.
 
     .venv-native/bin/python benchmarks/vectors.py --postgres ENVIRONMENT/bin
+    .venv-native/bin/python benchmarks/vectors.py --million
 
 ENVIRONMENT has conda-forge's `postgresql` and `pgvector`. Each column is one server with the same real
 embeddings. The exit status is 1 if our recall is below 0.95, or another client's p99 is above 50 ms.
@@ -27,13 +28,15 @@ import redis
 import postgres
 from balsadb.testing import LocalCluster
 from embeddings import embeddings
-from harness import answers, memory_mib, run_main, say, wait_for
+from harness import answers, cpu_seconds, memory_mib, run_main, say, wait_for
 from page import PAGE, Runs, table, written
 
 NEAREST = 10
 GROUPS = 100
 """The filter asks for one of this many groups."""
 QUERIES = 200
+WARMING = 20
+"""This many other queries come before those that are measured."""
 BATCH = 100
 SEARCHERS = 2
 RECALL_MIN = 0.95
@@ -56,6 +59,8 @@ class Store(Protocol):
     def restart(self) -> None: ...
 
     def memory_mib(self) -> float: ...
+
+    def cpu_seconds(self) -> float: ...
 
 
 class Node:
@@ -96,12 +101,16 @@ class Node:
     def memory_mib(self) -> float:
         return memory_mib(self._cluster.nodes[1].pid or 0)
 
+    def cpu_seconds(self) -> float:
+        return cpu_seconds(self._cluster.nodes[1].pid or 0)
+
 
 class Table:
     """A `vector` column and a B-tree on the group, loaded by COPY. The graph is built afterwards."""
 
     def __init__(self, server: postgres.Postgres, has_graph: bool) -> None:
         self.connect, self.memory_mib = server.connect, server.memory_mib
+        self.cpu_seconds = server.cpu_seconds
         self._server, self._has_graph = server, has_graph
 
     def load(self, client: Any, vectors: Any) -> None:
@@ -173,19 +182,30 @@ def others_p99_ms(store: Store, queries: Any, seconds: float) -> float:
     return 1e3 * statistics.quantiles(took, n=100)[-1]
 
 
+def timed(store: Store, client: Any, queries: Any, groups: list[Any]) -> tuple[list[list[int]], float, float]:
+    """Return the answers to some queries, and the mean time and the server's CPU time in seconds."""
+    cpu = store.cpu_seconds()
+    began = time.perf_counter()
+    answered = [store.nearest(client, *one) for one in zip(queries, groups, strict=True)]
+    return answered, (time.perf_counter() - began) / len(queries), (store.cpu_seconds() - cpu) / len(queries)
+
+
 def measure(store: Store, vectors: Any, queries: Any) -> dict[str, float]:
     """Return the rows of one column."""
-    found, similarities = {}, queries @ vectors.T
+    found = {}
+    similarities = queries @ vectors.T
     with store.connect() as client:
         began = time.perf_counter()
         store.load(client, vectors)
-        store.nearest(client, queries[0], None)
-        found["loading, until the first answer, s"] = time.perf_counter() - began
+        found["loading, s"] = time.perf_counter() - began
+        found["the first query after that, s"] = timed(store, client, vectors[:1], [None])[1]
+        timed(store, client, vectors[:WARMING], [None] * WARMING)
         for name, is_filtered in FILTERS.items():
             groups = [at % GROUPS if is_filtered else None for at in range(len(queries))]
-            began, hits = time.perf_counter(), 0
-            answered = [store.nearest(client, *one) for one in zip(queries, groups, strict=True)]
-            found[f"queries a second{name}"] = len(queries) / (time.perf_counter() - began)
+            answered, seconds, cpu = timed(store, client, queries, groups)
+            found[f"queries a second{name}"] = 1 / seconds
+            found[f"CPU time of a query{name}, ms"] = 1e3 * cpu
+            hits = 0
             for row, group, ids in zip(similarities, groups, answered, strict=True):
                 least = np.partition(row if group is None else row[group::GROUPS], -NEAREST)[-NEAREST]
                 hits += sum(row[id] >= least - 1e-6 and group in (None, id % GROUPS) for id in set(ids))
@@ -195,8 +215,12 @@ def measure(store: Store, vectors: Any, queries: Any) -> dict[str, float]:
     began = time.perf_counter()
     store.restart()
     with store.connect() as client:
-        store.nearest(client, queries[0], None)
-    return {**found, "from a crash to the first answer, s": time.perf_counter() - began}
+        _, seconds, cpu = timed(store, client, queries[:1], [None])
+        found["from a crash to the first answer, s"] = time.perf_counter() - began
+        found["that first query, s"] = seconds
+        found["its CPU time, s"] = cpu
+        _, seconds, _ = timed(store, client, queries[-WARMING:], [None] * WARMING)
+    return {**found, f"each of the next {WARMING} queries, ms": 1e3 * seconds}
 
 
 def main() -> int:
@@ -207,7 +231,13 @@ def main() -> int:
     parser.add_argument("--only", nargs="+", choices=columns, default=columns, help="these are only printed")
     parser.add_argument("--vector-cache-bytes", default="1GiB", metavar="SIZE", help="of our node")
     parser.add_argument("--postgres", type=Path, metavar="FOLDER", help="its programs (default: Debian's)")
-    options, results, excess = parser.parse_args(), Runs(), []
+    parser.add_argument("--million", action="store_true", help="write the table for a million, without peers")
+    options = parser.parse_args()
+    if options.million:
+        options.vectors = 1_000_000
+        options.only = ["BalsaDB, HNSW"]
+    results = Runs()
+    excess = []
     vectors, queries = embeddings(options.vectors, QUERIES)
     for column in options.only:
         say(f"measuring {column}")
@@ -218,8 +248,8 @@ def main() -> int:
             excess += [f"{column}: recall{name}" for name in FILTERS if rows[f"recall{name}"] < RECALL_MIN]
             excess += [f"{column}: {P99}"] * (rows[P99] > P99_MS_MAX)
     print(text := table(f"{options.vectors:,} vectors", results).replace(" ±0 %", ""))
-    if (options.vectors, options.only) == (100_000, columns):
-        PAGE.write_text(written(PAGE.read_text(), "vectors", text))
+    if options.million or (options.vectors, options.only) == (100_000, columns):
+        PAGE.write_text(written(PAGE.read_text(), "million-vectors" if options.million else "vectors", text))
     for one in excess:
         print(f"out of bounds: {one}", file=sys.stderr)
     return int(bool(excess))
