@@ -1,6 +1,7 @@
 """A query costs what its answer needs, and every shortcut gives the answer that the rows give."""
 
 import dataclasses
+import math
 import random
 from itertools import product
 
@@ -279,3 +280,12 @@ def test_without_numpy_only_words_are_refused():
     fed.machine.state.search_cache.numpy_problem = b"too old"
     assert fed.read(search("@kind:{k1}", "NOCONTENT SORTBY n DESC LIMIT 0 1")) == [67, b"d199"]
     assert "by words needs numpy" in fed.read(search("word"))
+
+
+def test_thousands_of_entries_for_a_word_in_few_documents_leave_it_rare(fed):
+    fields = [f"f{n}" for n in range(100)]
+    fed.do("FT.CREATE i SCHEMA " + " ".join(f"{field} TEXT" for field in fields))
+    for n in range(50):
+        fed.batch(f"HSET a{n} " + " ".join(f"{field} boots" for field in fields), f"HSET b{n} f0 hat")
+    _, _, score = fed.read(search("boots", "NOCONTENT WITHSCORES LIMIT 0 1"))
+    assert score == pytest.approx(math.log(2) * 100 * 2.2 / (100 + 1.2 * (0.25 + 0.75 * 100 / 50.5)))
