@@ -178,3 +178,10 @@ def test_words_are_pinned():
 
 def test_edit_distance():
     assert [edit_distance("kitten", other) for other in ("kitten", "sitting", "", "iktten")] == [0, 3, 6, 2]
+
+
+@pytest.mark.parametrize("option", [b"SLOP 0", b"INORDER"])
+def test_a_limit_on_positions_does_not_apply_to_an_empty_text(fed, option):
+    fed.do("FT.CREATE i SCHEMA note TEXT INDEXEMPTY body TEXT")
+    fed.batch([b"HSET", b"a", b"note", b"", b"body", b"red"], "HSET b note x body red")
+    assert fed.read([b"FT.SEARCH", b"i", b'red @note:""', b"NOCONTENT", *option.split()]) == [1, b"a"]

@@ -8,7 +8,7 @@ from itertools import product
 from typing import Final
 
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.search.conditions import NOTHING, AllOf, AnyOf, Condition
+from balsadb.kv.search.conditions import NOTHING, AllOf, AnyOf, Condition, Terms
 from balsadb.kv.search.expansion import DISTANCE_MAX, FUZZY_BYTES_MAX, Expansion
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.options import QueryOptions
@@ -214,7 +214,7 @@ class WordParser:
             return _any_of(readings) or NOTHING
         if not any(INDEX_EMPTY in self._schema.fields[field].flags for field in self._expansion.fields):
             raise CommandFailed(NO_EMPTY)
-        return self._expansion.exact(b"")
+        return Terms(self._expansion.exact(b"").ranges)  # not a word, since it has no position for SLOP
 
     def _phrases(self, words: list[bytes]) -> list[Condition]:
         """Return the readings of a phrase. A document keeps "à" but drops "a", and each finds the other."""
