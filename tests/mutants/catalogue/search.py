@@ -20,10 +20,14 @@ SEARCH_BUGS = (
         focus=SEARCHES,
     ),
     fuzzed(
-        "postings count twice while their segment is merged",
+        "a search misses the merged postings of a half-merged segment",
         "X1",
         60,
-        ("kv.search.segments.reader:Segments.postings", "max(first, segment.unmerged)", "first"),
+        (
+            "kv.search.segments.reader:Segments.postings",
+            "run(0), ranges",
+            "run(0), [] if segment.runs else ranges",
+        ),
         target="searches",
     ),
     fuzzed(
