@@ -11,6 +11,7 @@ from balsadb.kv.apply.read_view import ReadIsLong
 from balsadb.kv.protocol.limits import CURRENT
 from balsadb.kv.search import index, matching
 from balsadb.kv.search.evaluation import arrays, entries, evaluator, postings, scopes, segment_cache, sorting
+from balsadb.kv.search.evaluation.group import GROUPED_BITS
 from kv.apply.test_acl import Ruled
 from kv.conftest import Fed, plain, words
 
@@ -238,6 +239,16 @@ def test_views_and_the_live_state_share_copies_while_segments_grow_and_merge(mon
         for view, expected in views[:-7:-2]:
             assert plain(view.read(QUESTION)) == expected
     assert plain(views[0][0].read(QUESTION)) == views[0][1]
+
+
+@pytest.mark.parametrize("position", [2**GROUPED_BITS - 1, 2**GROUPED_BITS])
+def test_the_last_position_of_a_group_does_not_reach_the_next_slot(position):
+    fed = Fed()
+    fed.do("FT.CREATE i SCHEMA t TEXT")
+    fed.batch([b"HSET", b"long", b"t", b"x " * position + b"last"])
+    fed.do("HSET next t x")
+    for _ in range(segment_cache.SEARCHES_BEFORE_COPY + 2):
+        assert plain(fed.machine.read([b"FT.SEARCH", b"i", b'"x last"', b"NOCONTENT"])) == [1, b"long"]
 
 
 def test_copies_spare_pages_and_stay_within_the_budget(pages_read):

@@ -72,6 +72,7 @@ class Index:
         self._root = root
         self._new_root = root if layout.has_segments(root) else _NO_SEGMENTS
         self.tokenizer = TOKENIZERS[self._new_root.extra[layout.TOKENIZER]]
+        self._texts: Segments | None = None
         trees = [Tree(self._space, root, which) for which in range(layout.OLD_TREES)]
         self._numbers, self._rows, self._entries, self._vocabulary, self._vectors, self._blocks = trees
         self._rows.leaf_items = min(self._rows.leaf_items, _LEAF_ROWS)
@@ -145,7 +146,9 @@ class Index:
     @property
     def texts(self) -> Segments:
         """The words that are in segments."""
-        return Segments(self._space, self._new_root, self.tokenizer)
+        if self._texts is None:
+            self._texts = Segments(self._space, self._new_root, self.tokenizer)
+        return self._texts
 
     @property
     def old_words(self) -> OldWords:

@@ -5,7 +5,7 @@ Importing a module of this package imports numpy. No logged command uses it (rul
     arrays        sets of documents with their scores
     entries       the documents that have tags, numbers or places
     segment_cache copies of the segments that are read often
-    directory     finds a term in many of those at once
+    group         finds a term in many of those at once
     parts         stored segments, the tail and temporary segments in one form
     postings      the frequencies and positions of words
     scopes        the stored documents, or a batch of rows

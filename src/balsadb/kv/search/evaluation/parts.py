@@ -10,7 +10,8 @@ from typing import Final, NamedTuple, TypeAlias
 import numpy as np
 
 from balsadb.kv.search.evaluation.arrays import Arrays, Numbers
-from balsadb.kv.search.evaluation.segment_cache import Group, SegmentCache
+from balsadb.kv.search.evaluation.group import GROUPED_BITS, Group, renumbered
+from balsadb.kv.search.evaluation.segment_cache import SegmentCache
 from balsadb.kv.search.segments.reader import Segment
 from balsadb.kv.search.segments.texts import HEADER, POSITION_BITS, Text, header_of, invert
 from balsadb.kv.search.terms import FIELD_BYTES, GAP, WORD_END, Row
@@ -19,8 +20,8 @@ from balsadb.kv.store.key_encoding import Range, end_of
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import SLICE_ITEMS, sort
 
-GROUPED_SEGMENTS: Final = 32
-"""So many cached segments share a directory."""
+GROUPED_SEGMENTS: Final = 1 << POSITION_BITS - GROUPED_BITS
+"""So many cached segments form a group."""
 GROUPED_TERMS: Final = 128
 """A word with more terms is read segment by segment."""
 _INVERTED_BYTES: Final = 160
@@ -41,16 +42,8 @@ class Slots(NamedTuple):
     position_bits: int
 
 
-class Pieces(NamedTuple):
-    """The postings of a word in several segments, whose slots are numbered through."""
-
-    slots: Slots
-    terms: list[tuple[bytes, list[bytes], list[int]]]
-    """A term, its postings in some runs, and the first slot of each run's segment."""
-
-
 class _Stretch(NamedTuple):
-    """Neighbouring segments that are all cached."""
+    """Cached segments whose slots are numbered through."""
 
     slots: Slots
     groups: list[Group]
@@ -58,7 +51,7 @@ class _Stretch(NamedTuple):
     """The first slot of the segment that has the tail."""
 
 
-Part: TypeAlias = tuple[Slots, Postings] | Pieces
+Part: TypeAlias = tuple[Slots, Postings]
 
 
 class _Inverted:
@@ -72,6 +65,9 @@ class _Inverted:
     def postings(self, word: Word) -> Postings:
         for at in word.places(self._terms, self._meter):
             yield self._terms[at], self._postings[self._terms[at]]
+
+    def having(self, terms: list[bytes]) -> Postings:
+        return [(term, self._postings[term]) for term in terms if term in self._postings]
 
 
 class StoredParts:
@@ -120,33 +116,30 @@ class StoredParts:
         if self._stretches is None:
             neighbours = groupby(self._chosen(None), lambda segment: segment.number // GROUPED_SEGMENTS)
             self._stretches = [one for _, some in neighbours for one in self._stretch(list(some)) if one]
+        terms = [term for term, _ in word.ranges]
         for stretch in self._stretches:
             if isinstance(stretch, list):
                 yield from ((self._open(one), self._postings(one, word.ranges, word)) for one in stretch)
                 continue
-            terms = []
-            for directory, postings, firsts in stretch.groups:
-                for term, _ in word.ranges:
-                    runs, places = directory.places(term)
-                    if runs:
-                        datas = [postings[run][place] for run, place in zip(runs, places, strict=True)]
-                        terms.append((term, datas, list(map(firsts.__getitem__, runs))))
-                    self._meter.add(1 + len(runs) // 8)
-            if stretch.tail_first is not None:
-                terms += [(term, [data], [stretch.tail_first]) for term, data in self._tail.postings(word)]
-            yield Pieces(stretch.slots, terms)
+            self._meter.add(len(terms))
+            found = [one for group in stretch.groups for one in group.postings(terms)]
+            if (first := stretch.tail_first) is not None:
+                found += [
+                    (term, renumbered(data, first).tobytes()) for term, data in self._tail.having(terms)
+                ]
+            yield stretch.slots, found
 
     def _stretch(self, segments: list[Segment]) -> list[_Stretch | list[Segment]]:
-        """Return those of some segments that are cached, and the others."""
+        """Return those of some segments that are grouped, and the others."""
         cached: list[Segment] = []
         others: list[Segment] = []
         for segment in segments:
             self._open(segment)
-            (cached if self._cache.has(segment) else others).append(segment)
+            (cached if self._cache.can_group(segment) else others).append(segment)
         if not cached:
             return [segments]
         members = list(zip(cached, accumulate([one.slots for one in cached], initial=0), strict=False))
-        # The runs of the newest segments change often, so each has a directory of its own.
+        # The runs of the newest segments change often, so each is a group of its own.
         merged = [one for one in members if one[0].sealed and not one[0].runs]
         groups = []
         for some in filter(None, [merged, *[[one] for one in members if one[0].runs]]):
@@ -156,7 +149,7 @@ class StoredParts:
         headers, lives, _ = zip(*map(self._open, cached), strict=True)
         self._meter.reserve(sum(map(len, headers)))
         last, first = members[-1]
-        slots = Slots(b"".join(headers), b"".join(lives), POSITION_BITS)
+        slots = Slots(b"".join(headers), b"".join(lives), GROUPED_BITS)
         return [_Stretch(slots, groups, first if last.sealed < last.slots else None), others]
 
     def _chosen(self, numbers: Collection[int] | None) -> Iterable[Segment]:
@@ -175,7 +168,6 @@ class StoredParts:
                 tail = self._cache.tail(segment)
                 header += tail.header
                 self._tail = _Inverted(tail.terms, tail.postings, self._meter)
-            self._meter.reserve(len(header))
             live = np.unpackbits(
                 np.frombuffer(segment.live, np.uint8), count=segment.slots, bitorder="little"
             )

@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from balsadb.kv.search.evaluation.arrays import NO_NUMBERS, SORT_PASSES, Arrays, Numbers, Scores, contains
-from balsadb.kv.search.evaluation.parts import Part, Pieces, Postings, Slots
+from balsadb.kv.search.evaluation.parts import Part, Slots
 from balsadb.kv.search.schema import Schema
 from balsadb.kv.search.terms import FIELD_BYTES, field_of
 
@@ -38,22 +38,21 @@ class Window:
 
     def __init__(self) -> None:
         self._parts: list[Slots] = []
-        self._fields: dict[bytes, tuple[list[bytes | bytearray], list[int], list[int]]] = {}
-        """For each field: pieces of postings, with the first slot and the bits of a position for each."""
+        self._fields: dict[bytes, list[tuple[bytearray, int, int]]] = {}
+        """For each field: the postings of each part, with its first slot and the bits of a position."""
         self.slots = 0
         self.postings = 0
 
     def add(self, part: Part) -> None:
         """Read the postings of some segments."""
-        slots = part[0]
-        before = self.postings
-        for term, datas, firsts in part.terms if isinstance(part, Pieces) else _by_field(part[1]):
-            all_datas, all_firsts, bits = self._fields.setdefault(term[:FIELD_BYTES], ([], [], []))
-            all_datas += datas
-            all_firsts += map(self.slots.__add__, firsts) if self.slots else firsts
-            bits += [slots.position_bits] * len(datas)
-            self.postings += sum(map(len, datas)) // _POSTING_BYTES
-        if self.postings > before:
+        slots, postings = part
+        fields: defaultdict[bytes, bytearray] = defaultdict(bytearray)
+        for term, data in postings:
+            fields[term[:FIELD_BYTES]] += data
+        for field, joined in fields.items():
+            self._fields.setdefault(field, []).append((joined, self.slots, slots.position_bits))
+            self.postings += len(joined) // _POSTING_BYTES
+        if fields:
             self._parts.append(slots)
             self.slots += len(slots.live)
 
@@ -62,11 +61,13 @@ class Window:
         """The work of a pass over it, in elements."""
         return self.postings + self.slots // 8
 
-    def _unpack(self, field: bytes) -> tuple[Numbers, NDArray[Any], Any]:
+    def _unpack(self, field: bytes) -> tuple[NDArray[Any], NDArray[Any], Any]:
         """Return the slot of each posting of a field, the postings, and the bits of their positions."""
-        datas, firsts, bits = self._fields[field]
+        datas, firsts, bits = zip(*self._fields[field], strict=True)
         postings = np.frombuffer(b"".join(datas), "<u4")
-        counts = np.fromiter(map(len, datas), np.int64) // _POSTING_BYTES
+        if firsts == (0,):
+            return postings >> bits[0], postings, bits[0]
+        counts = [len(data) // _POSTING_BYTES for data in datas]
         shifts = np.int64(bits[0]) if len(set(bits)) == 1 else np.array(bits).repeat(counts)
         slots = postings >> shifts
         slots += np.array(firsts).repeat(counts)
@@ -106,14 +107,6 @@ class Window:
             kept = np.flatnonzero(is_wanted[slots])
             found.append(among.searchsorted(numbers[slots[kept]]) << _POSITION_BITS | positions[kept])
         return np.concatenate(found)
-
-
-def _by_field(postings: Postings) -> list[tuple[bytes, list[Any], list[int]]]:
-    """Join the postings of a segment, of which a prefix may have thousands."""
-    fields: defaultdict[bytes, bytearray] = defaultdict(bytearray)
-    for term, data in postings:
-        fields[term[:FIELD_BYTES]] += data
-    return [(field, [joined], [0]) for field, joined in fields.items()]
 
 
 def _runs(slots: NDArray[Any]) -> tuple[NDArray[Any], Numbers]:

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from balsadb.kv.search.evaluation.arrays import SORT_PASSES, Arrays
-from balsadb.kv.search.evaluation.directory import Directory
+from balsadb.kv.search.evaluation.group import Group, Member, fits_group
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.segments.reader import Segment
 from balsadb.kv.search.segments.texts import HEADER, header_of, invert
@@ -39,6 +39,8 @@ _TAIL_WORD_BYTES: Final = 64
 _BLOCK_BYTES: Final = 112
 _SEGMENTS_MAX: Final = 16_384
 _SEGMENT_BYTES: Final = 512
+_ITEM_BYTES: Final = 64
+"""Grouping this many bytes of postings takes as long as grouping a term."""
 _WORD_BYTES: Final = 10
 """What a word of a segment usually takes, with its share of the terms."""
 
@@ -67,6 +69,7 @@ class _Run:
             postings += b"".join(datas)
             self.size += _BLOCK_BYTES + len(self._blocks[-1]) + len(terms[-1])
         self.postings = bytes(postings)
+        self.fits_group = fits_group(self.postings)
         self.size += len(postings) + (self.starts.itemsize + self.hashes.itemsize) * len(self.starts)
 
     def read(self, ranges: list[Range], found: list[tuple[bytes, bytes]]) -> None:
@@ -97,15 +100,6 @@ class Tail(NamedTuple):
     postings: dict[bytes, bytes]
 
 
-class Group(NamedTuple):
-    """Copied segments with one directory."""
-
-    directory: Directory
-    postings: list[bytes]
-    firsts: list[int]
-    """For each run, its postings and the number that its segment's first slot has in a search."""
-
-
 class _Copy:
     """What a node keeps of one segment."""
 
@@ -118,7 +112,7 @@ class _Copy:
         self.runs: list[_Run] = []
         """Run 0 if `is_merged`, or else those from 1 on."""
         self.sealed_size = 0
-        self.directory: Directory | None = None
+        self.group: Group | None = None
         """For the runs of this segment, and perhaps of the next ones."""
         self.tail: Tail | None = None
         self.tail_size = 0
@@ -126,12 +120,7 @@ class _Copy:
     @property
     def size(self) -> int:
         """Its memory."""
-        return (
-            _SEGMENT_BYTES
-            + self.sealed_size
-            + self.tail_size
-            + (self.directory.size if self.directory else 0)
-        )
+        return _SEGMENT_BYTES + self.sealed_size + self.tail_size + (self.group.size if self.group else 0)
 
     def runs_of(self, segment: Segment) -> list[_Run] | None:
         """Return the runs with exactly the sealed slots of a segment; None if some are missing."""
@@ -174,6 +163,8 @@ class SegmentCache:
             finally:
                 copy.is_loading = False
         size = HEADER.size * segment.sealed
+        if size != len(copy.header):
+            self._space.meter.reserve(size)
         return copy.header[:size] if size <= len(copy.header) else self.segments.header(segment)
 
     def postings(self, segment: Segment, ranges: list[Range]) -> list[tuple[bytes, bytes]] | None:
@@ -187,33 +178,43 @@ class SegmentCache:
             run.read(ranges, found)
         return found
 
-    def has(self, segment: Segment) -> bool:
-        """Tell whether all sealed slots of a segment are copied."""
-        copy = self._copies.get((*self._index_name, segment.number))
-        return copy is not None and copy.runs_of(segment) is not None
+    def can_group(self, segment: Segment) -> bool:
+        """Tell whether a segment's sealed slots are all copied, and none of them has a very long text."""
+        runs = self._runs_of(segment)
+        return all(run.fits_group for run in runs) if runs else not segment.sealed
 
-    def group(self, members: list[tuple[Segment, int]]) -> Group | None:
-        """Return some segments, each given with its first slot, as a group. None if one is not copied."""
-        runs: list[_Run] = []
-        firsts: list[int] = []
-        name = []
-        for segment, first in reversed(members):
-            copy = self._copies.get((*self._index_name, segment.number))
-            if copy is None or not (some := copy.runs_of(segment)):
-                return None
-            runs += some
-            firsts += [first] * len(some)
-            name.append((segment.number, segment.sealed, len(some)))
-        assert copy is not None
-        if (directory := copy.directory) is None or directory.name != name:
-            hashes = [run.hashes for run in runs]
-            starts = [run.starts for run in runs]
-            size = sum(map(len, hashes))
-            directory = Arrays(self._space.meter).run(
-                size, Directory, name, hashes, starts, passes=2 * SORT_PASSES
-            )
-            copy.directory = directory
-        return Group(directory, [run.postings for run in runs], firsts)
+    def _runs_of(self, segment: Segment) -> list[_Run]:
+        copy = self._copies.get((*self._index_name, segment.number))
+        return [] if copy is None else copy.runs_of(segment) or []
+
+    def group(self, segments: list[tuple[Segment, int]]) -> Group | None:
+        """Return the group of some segments, each given with its first slot; None if it must wait."""
+        name = [(segment.number, segment.sealed, first) for segment, first in segments]
+        if (copy := self._copies.get((*self._index_name, name[0][0]))) is None:
+            return None
+        if copy.group is not None and copy.group.name == name:
+            return copy.group
+        if not all(self._runs_of(segment) for segment, _ in segments):
+            return None
+        members = [
+            Member(run.hashes, run.starts, run.postings, first)
+            for segment, first in segments
+            for run in self._runs_of(segment)
+        ]
+        size = sum([len(one.postings) for one in members])
+        copy.group = None
+        # While segments are still being copied, the next search would need another group.
+        if copy.is_loading or self._words_left <= 0 or not self._make_room(size):
+            return None
+        copy.is_loading = True
+        try:
+            self._space.meter.reserve(size)
+            items = sum([len(one.hashes) for one in members]) + size // _ITEM_BYTES
+            arrays = Arrays(self._space.meter)
+            copy.group = arrays.run(items, Group, name, members, passes=4 * SORT_PASSES)
+        finally:
+            copy.is_loading = False
+        return copy.group
 
     def tail(self, segment: Segment) -> Tail:
         """Return the unsealed slots of a segment that is open. Only texts that are new are inverted."""
@@ -284,7 +285,7 @@ class SegmentCache:
         header = self.segments.header(segment)
         # The search can't be suspended from here on.
         copy.runs = runs
-        copy.directory = None
+        copy.group = None
         copy.header = header
         copy.is_merged = not segment.runs
         copy.sealed_size = len(header) + sum([run.size for run in runs])

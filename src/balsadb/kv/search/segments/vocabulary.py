@@ -29,6 +29,8 @@ _Value: TypeAlias = bytes | int
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(tuple[list[bytes], list[_Value]]).decode
+_decode_keys: Final = msgspec.msgpack.Decoder(tuple[list[bytes], msgspec.Raw]).decode
+_EMPTY_CHUNK: Final = _encode(([], []))
 
 
 class Vocabulary:
@@ -46,13 +48,17 @@ class Vocabulary:
         """An estimate of the number of words."""
         return max(int(self._root.extra[layout.DISTINCT_WORDS]), len(self._recent))
 
-    def _find(self, key: bytes) -> tuple[bytes, list[bytes], list[_Value]]:
-        """Return the bound, keys and values of the chunk in which a key belongs."""
+    def _chunk(self, key: bytes) -> tuple[bytes, bytes]:
+        """Return the bound and the bytes of the chunk in which a key belongs."""
         at = self._chunks.rank(key)
         if at == len(self._chunks):
-            return _LAST_BOUND, [], []
+            return _LAST_BOUND, _EMPTY_CHUNK
         bound, data = self._chunks.at(at)
         self._space.look(len(data) // 128)
+        return bound, data
+
+    def _find(self, key: bytes) -> tuple[bytes, list[bytes], list[_Value]]:
+        bound, data = self._chunk(key)
         keys, values = _decode(data)
         return bound, keys, values
 
@@ -67,7 +73,8 @@ class Vocabulary:
         start = prefix
         end = end_of(prefix)
         while start < end:
-            bound, keys, _ = self._find(start)
+            bound, data = self._chunk(start)
+            keys = _decode_keys(data)[0]
             if some := keys[bisect_left(keys, start) : bisect_left(keys, end)]:
                 yield some
             start = bound + b"\0"
