@@ -32,6 +32,8 @@ IGNORED = characters("034F 0640 115F-1160 17B4-17B5 180B-180F FE00-FE0F E0100-E0
 """Besides the format characters: joiners, fillers and variation selectors."""
 LETTER_VARIANTS = characters("2E80-2FDF FF3F")
 """Radicals, which text from PDF files has in place of ideographs, and the full-width underscore."""
+EMOJI = characters("1F900-1FAFF")
+"""The blocks to which later versions add emoji."""
 ACCENTS = characters("0300-036F 0591-05C7 064B-065F 0670 1AB0-1AFF 1DC0-1DFF FE20-FE2F")
 """With the vowel marks of Hebrew and Arabic, which most texts leave out."""
 BASE_LETTERS = dict(zip("łøđðħŧ\u0131ёæœ", [*"loddhti\u0435", "ae", "oe"], strict=True))
@@ -76,6 +78,12 @@ def base_letter(character: str) -> str:
     return BASE_LETTERS.get(character, character)
 
 
+def symbol(character: str) -> str:
+    """Return a symbol beyond ASCII that separates words, and nothing for any other character."""
+    is_symbol = character in EMOJI or category(character) in ("Sc", "Sm", "So")
+    return character if is_symbol and not character.isascii() and spelling(character) == SEPARATOR else ""
+
+
 def table(convert: Callable[[str], str]) -> str:
     """Return the entries that describe a function."""
     entries = []
@@ -97,6 +105,7 @@ def main() -> None:
         sys.exit(f"This Python has Unicode {unidata_version}, and the tables are those of {VERSION}.")
     print(HEADER)
     print(f'SPELLINGS = """\n{table(spelling)}\n"""\n')
+    print(f'SYMBOLS = """\n{table(symbol)}\n"""\n')
     print(f'BASE_LETTERS = """\n{table(base_letter)}\n"""')
 
 

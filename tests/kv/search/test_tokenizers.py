@@ -4,6 +4,7 @@ import random
 import subprocess
 import sys
 import unicodedata
+import zlib
 from itertools import chain
 from pathlib import Path
 
@@ -114,6 +115,12 @@ def test_a_long_text_is_read_in_pieces(unit):
 def test_the_words_for_every_code_point_are_pinned(plane):
     assert code_points.digest(plane) == DIGESTS.get(plane, WITHOUT_LETTERS)
     assert len(SPELLINGS) < 20_000
+
+
+def test_the_symbols_are_pinned():
+    text = "".join(map(chr, range(0x20000))).encode(errors="surrogatepass")
+    symbols = UNICODE.symbols(text, WorkMeter())
+    assert (len(symbols), zlib.crc32(b"".join(symbols))) == (7_463, 0xB978A112)
 
 
 @pytest.mark.long

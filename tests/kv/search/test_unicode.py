@@ -9,7 +9,7 @@ import pytest
 
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import CURRENT
-from balsadb.kv.search import expansion
+from balsadb.kv.search import expansion, rows
 from balsadb.kv.search.words.tokenizers import encoded
 from kv.conftest import RAISE_LEVEL, Fed
 
@@ -21,6 +21,8 @@ TEXTS = {
     "e": "京都、東京 cafés",
     "f": "wi\\-fi c\\+\\+ caf\udce9",
     "g": "c 1 net",
+    "h": "€100 pizza 🍕 party, IT行业 state\u2011of\u2011the\u2011art ada@example.com",
+    "i": "£100 pizza party, https://example.com/ada?x=2",
 }
 
 
@@ -44,9 +46,7 @@ def find(fed, query, options="", index="i"):
 CASES = [
     ("refund paris", "", "a"),
     ("„refunds“ — 🙏", "", "a"),
-    ("🙏", "", ""),
-    ("🙏*", "", ""),
-    ("@t:🙏 refund", "DIALECT 2", ""),
+    ("@t:— refund", "DIALECT 2", ""),
     ("customer\u2019s", "", "ac"),
     ("customer's", "", "ac"),
     ("cafe -customer\u2019s", "", "be"),
@@ -57,6 +57,20 @@ CASES = [
     ("customer\u2019s paris", "SLOP 0", ""),
     ("berlin\u2013par*", "", "a"),
     ("\uff32\uff25fu\u00adnd", "", "a"),
+    ("%state\u2011of\u2011the\u2011arts%", "", "h"),
+    ("%piza\u00a0party%", "", "hi"),
+    ("pizza\u2011a*", "", "hi"),
+    ("pizza\u2011an*", "", ""),
+    # Symbols
+    ("🙏", "", "a"),
+    ('🙏* *🙏* "🙏" $w', "PARAMS 2 w 🙏", "a"),
+    ("%🍕%", "", "h"),
+    ("pizza -🍕", "", "i"),
+    ("pizza🍕", "", "hi"),
+    ('"100 pizza party"', "", "hi"),
+    ("100€", "", "h"),
+    ("£10*", "", "i"),
+    ("€100 pizza 🍕 party", "SLOP 0 INORDER", "h"),
     # Accents
     ("cafe", "", "bce"),
     ("CAFÉS", "", "bce"),
@@ -88,6 +102,8 @@ CASES = [
     (r"c\+\+", "", "f"),
     (r"\-1 | \.net | a\-1", "", ""),
     (r"\東\京 caf\é", "", "e"),
+    (r"ada\@example\.com", "", "h"),
+    (r"https\:\/\/example\.com\/ada\?x\=2", "", "i"),
     # Chinese, Japanese and Korean
     ("東京", "LANGUAGE chinese", "de"),
     ("東京都", "", "d"),
@@ -99,6 +115,14 @@ CASES = [
     ("*京都の* 大* %東京%", "", "d"),
     ("$w", "PARAMS 2 w iPhoneを買", "d"),
     ("학교", "", "d"),
+    ("*IT行业*", "", "h"),
+    ("京都 東京 cafe", "SLOP 0 INORDER", "e"),
+    ("cafe 東京", "SLOP 0", "e"),
+    ("京都 cafe", "SLOP 1 INORDER", ""),
+    ("東京 都の大学で iphone", "SLOP 0 INORDER", "d"),
+    ("東京都 大学で", "SLOP 0", ""),
+    ("東京都 大学で", "SLOP 1", "d"),
+    ("大学で 東京都", "INORDER", ""),
 ]
 
 
@@ -110,6 +134,22 @@ def test_a_query_finds_its_words(texts, query, options, found):
 def test_an_expansion_that_is_too_large_to_list_finds_the_same(texts, monkeypatch):
     monkeypatch.setattr(expansion.Expansion, "_list", lambda *_: None)
     assert [(query, options, find(texts, query, options)) for query, options, _ in CASES] == CASES
+
+
+def test_a_chinese_book_has_more_words_than_a_document_may_have_values(fed, monkeypatch):
+    letters = [chr(0x4E00 + n) for n in range(370)]
+    book = "".join(one + other for one in letters[:185] for other in letters[185:])
+    fed.batch("FT.CREATE i SCHEMA t TEXT n NUMERIC", f"HSET a t {book}", "HINCRBY a n 1")
+    assert int(fed.read("FT.INFO i")["+num_records"]) > rows.TERMS_MAX
+    assert find(fed, book[-5:]) == "a"
+    monkeypatch.setattr(rows, "UNICODE_WORDS_MAX", 100)
+    fed.do(f"HSET b t {book}")
+    assert "more than 100 distinct words" in str(fed.read("FT.INFO i"))
+
+
+def test_chinese_words_are_not_expanded_by_accents(texts, monkeypatch):
+    monkeypatch.delattr(expansion.Expansion, "_accented")
+    assert find(texts, "東京都 大") == "d"
 
 
 def test_a_stop_word_is_dropped_in_each_spelling(fed):

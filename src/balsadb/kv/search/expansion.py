@@ -20,7 +20,7 @@ from balsadb.kv.search.words.stems import (
     english_prefixes,
     stemmer,
 )
-from balsadb.kv.search.words.tokenizers import ASCII, decoded, encoded, term_of
+from balsadb.kv.search.words.tokenizers import ASCII, decoded, encoded, paired_characters, term_of
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import Range, end_of
 
@@ -118,7 +118,8 @@ class Expansion:
 
     def _beginning(self, prefix: bytes) -> Word:
         ranges = self._ranges(prefix)
-        if self._index.tokenizer is ASCII or prefix in (b"", WORD_END):
+        letters = prefix.removesuffix(WORD_END)
+        if self._index.tokenizer is ASCII or not letters or paired_characters(letters):  # no accents
             return Word(ranges)
         return self._word(
             ranges, self._accented(prefix), [prefix], lambda term: self._folded(term).startswith(prefix)

@@ -39,6 +39,7 @@ from balsadb.kv.search.terms import (
     words_in,
 )
 from balsadb.kv.search.vector_format import VectorFormat
+from balsadb.kv.search.words.tokenizers import ASCII
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.pages import HASH, Collection
 from balsadb.kv.types.geohash import score_of
@@ -49,6 +50,8 @@ TERMS_MAX: Final = 65_536
 TERM_BYTES_MAX: Final = 1024 * 1024
 TEXT_BYTES_MAX: Final = 8 * 1024 * 1024
 """A document with more terms, more bytes of tags and numbers, or more of text and vectors, is not indexed."""
+UNICODE_WORDS_MAX: Final = 524_288
+"""The Unicode tokenizer's words have their own limit, as each pair of Chinese characters is one."""
 _STEPS_MIN: Final = 8_192
 _TOO_MANY: Final = b"the document has more than %d values and distinct words" % TERMS_MAX
 _TOO_LONG: Final = b"the document has more than %d bytes of text and vectors" % TEXT_BYTES_MAX
@@ -142,6 +145,8 @@ class _RowBuilder:
         for words in self._tokenizer.words(text, self._space.meter):
             self._space.meter.add(len(words) // 8)
             yield [word for word in words if word not in stop_words]
+        if symbols := self._tokenizer.symbols(text, self._space.meter):
+            yield symbols
 
     def _values(self, field: Field) -> list[Any]:
         """Return a field's values, without nulls and empty vectors. An array stands for its elements."""
@@ -162,8 +167,10 @@ class _RowBuilder:
         self._check_terms()
 
     def _check_terms(self, words: int = 0) -> None:
-        if len(self._terms) + words > TERMS_MAX:
+        if len(self._terms) + (words if self._tokenizer is ASCII else 0) > TERMS_MAX:
             raise _Unfit(_TOO_MANY)
+        if words > UNICODE_WORDS_MAX:
+            raise _Unfit(b"the document has more than %d distinct words" % UNICODE_WORDS_MAX)
 
     def _add_value(self, number: int, field: Field, value: Any) -> None:
         self._term_bytes += len(value) if type(value) in (bytes, str) else 8

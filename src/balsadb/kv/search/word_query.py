@@ -15,7 +15,7 @@ from balsadb.kv.search.options import QueryOptions
 from balsadb.kv.search.scanner import PARAMETER, QUOTED, Scanner
 from balsadb.kv.search.schema import INDEX_EMPTY
 from balsadb.kv.search.text import WORD, WORD_BYTES_MAX, normal_word, unescaped
-from balsadb.kv.search.text_conditions import Near, Word
+from balsadb.kv.search.text_conditions import Characters, Near, Symbol, Word
 from balsadb.kv.search.value_query import NO_EMPTY
 from balsadb.kv.search.words.tokenizers import ASCII, paired_characters
 from balsadb.kv.state.keyspace import Keyspace
@@ -37,6 +37,8 @@ _UNICODE_PUNCTUATION: Final = Repetition(
 _UNICODE_WORD: Final = Repetition(rb"\w+|(?!%b|%b)[\x80-\xff][\x80-\xbf]*|\\[^\0]" % _SPACES)
 _PROSE_ESCAPE: Final = re.compile(rb"""\\[ !"'(),:;?]|(?<=[^ ])\\[-.]""")
 """Escaped punctuation of sentences. That of `c\\+\\+`, `\\.net` and `\\-1` is part of their meaning."""
+_INNER_ESCAPES: Final = re.compile(rb"(?<=[\w\x80-\xff])(?:\\[-.:/@?=&#%+~]){1,3}(?=[\w\x80-\xff])")
+"""Escaped punctuation between the words of an e-mail address, a URL or a path."""
 _BEFORE_PUNCTUATION: Final = re.compile(rb"(?=[^\w\x80-\xff])")
 _GROUPING_QUOTE: Final = re.compile(rb"(?<=:)'(?!')")
 """redis-om for Node.js writes `@f:'some words'`, since Redis ignores single quotes in dialect 1."""
@@ -76,7 +78,7 @@ def positioned(condition: Condition, slop: int, in_order: bool) -> Condition:
     """Return an intersection or a phrase with another limit on positions, and anything else as it is."""
     if isinstance(condition, Readings) and isinstance(literal(condition), AllOf):
         return Readings([positioned(one, slop, in_order) for one in condition.readings])
-    if isinstance(condition, AllOf):
+    if isinstance(condition, AllOf) and not isinstance(condition, (Characters, Symbol)):
         return near(condition.parts, slop, in_order, condition.weight)
     return condition
 
@@ -107,13 +109,14 @@ class WordParser:
             return self._grouped(quoted[1:-1]) if is_group else self._quoted(quoted[1:-1])
         marks = scanner.match(_FUZZY) or scanner.match(SUFFIX)
         is_parameter = scanner.sees(PARAMETER)
-        text = scanner.value(WORD if self._is_ascii else _UNICODE_WORD)
-        if marks.startswith(b"%"):
+        is_fuzzy = marks.startswith(b"%")
+        text = scanner.value(WORD if self._is_ascii or is_fuzzy else _UNICODE_WORD)
+        if is_fuzzy:
             scanner.expect(marks)
-            return _all_of([self._fuzzy(unit, len(marks)) for unit in self._marked_units(text)])
+            return self._fuzzy(text, len(marks))
         is_prefix = scanner.take_adjacent(b"*")
         if marks or is_prefix:
-            return self._partial(self._marked_units(text), bool(marks), is_prefix) or NOTHING
+            return self._partial(text, bool(marks), is_prefix) or NOTHING
         units = self._units(self._words(text))
         if is_parameter and (len(units) != 1 or WORD.end(text) < len(text)):
             return self._quoted(text)
@@ -123,7 +126,7 @@ class WordParser:
         readings = [_all_of([self._whole(unit) for unit in units])]
         if words := self._without_escapes(text):
             readings += self._phrases(words) if len(words) > 1 else [self._whole(words)]
-        return _any_of(readings)
+        return self._with_symbols(text, _any_of(readings))
 
     def _grouped(self, text: bytes) -> Condition | None:
         """Return the intersection of some words, of whose marks only `*` counts."""
@@ -132,7 +135,7 @@ class WordParser:
             self._scanner.meter.add(1)
             word = marked.strip(b"*")
             if word and word != marked:
-                parts.append(self._partial(self._marked_units(word), marked[:1] == b"*", marked[-1:] == b"*"))
+                parts.append(self._partial(word, marked[:1] == b"*", marked[-1:] == b"*"))
             else:
                 parts.append(self._unmarked(word, self._units(self._words(word))))
         return _all_of(parts)
@@ -150,7 +153,7 @@ class WordParser:
         """Return the words that a person may have typed before a library escaped the punctuation."""
         if self._is_ascii or b"\\" not in text or len(text) > WORD_BYTES_MAX:
             return []
-        plain = _PROSE_ESCAPE.sub(b" ", text)
+        plain = _PROSE_ESCAPE.sub(b" ", _INNER_ESCAPES.sub(b" ", text))
         words = [] if plain == text else self._words(plain)
         # A phrase ignores stop words at its ends, so `a\-1` would find every 1.
         return words if self._stop_words.isdisjoint(words[:1] + words[-1:]) else []
@@ -181,37 +184,61 @@ class WordParser:
     def _whole(self, unit: list[bytes]) -> Condition | None:
         word = unit[0]
         if self._paired(word):
-            return self._phrases(unit)[0]
+            pairs: list[Condition] = [self._expansion.exact(pair) for pair in unit[:-1]]
+            return Characters(pairs) if pairs else self._expansion.prefixed(word)
         if word in self._stop_words:
             self._scanner.meter.add(1)
             return None
         language = self._language
         return self._expansion.exact(word) if language is None else self._expansion.stemmed(word, language)
 
-    def _fuzzy(self, unit: list[bytes], distance: int) -> Condition | None:
-        if len(unit[0]) > FUZZY_BYTES_MAX:
-            self._scanner.fail(b"a fuzzy word may have %d bytes" % FUZZY_BYTES_MAX)
-        return self._whole(unit) if self._paired(unit[0]) else self._expansion.similar(unit[0], distance)
+    def _fuzzy(self, text: bytes, distance: int) -> Condition | None:
+        units = self._marked_units(text)
+        parts: list[Condition | None] = []
+        for unit in units:
+            if len(unit[0]) > FUZZY_BYTES_MAX:
+                self._scanner.fail(b"a fuzzy word may have %d bytes" % FUZZY_BYTES_MAX)
+            if self._ignores_marks(unit[0], len(units)):
+                parts.append(self._whole(unit))
+            else:
+                parts.append(self._expansion.similar(unit[0], distance))
+        return self._with_symbols(text, _all_of(parts))
 
-    def _partial(self, units: list[list[bytes]], is_suffix: bool, is_prefix: bool) -> Condition | None:
+    def _partial(self, text: bytes, is_suffix: bool, is_prefix: bool) -> Condition | None:
+        units = self._marked_units(text)
         parts: list[Condition | None] = []
         for unit in units:
             open_start = is_suffix and unit is units[0]
             open_end = is_prefix and unit is units[-1]
-            if self._paired(unit[0]) or not (open_start or open_end):
+            # After an apostrophe or a dash, a prefix such as "an" is the start of a longer word.
+            is_unfinished = open_end and not any(self._paired(one[0]) for one in units[-2:])
+            is_marked = (open_start or open_end) and not self._ignores_marks(unit[0], len(units))
+            if not (is_marked or is_unfinished):
                 parts.append(self._whole(unit))
             elif open_start:
                 parts.append(self._expansion.containing(unit[0], not open_end))
             else:
                 parts.append(self._expansion.prefixed(unit[0]))
-        return _all_of(parts)
+        return self._with_symbols(text, _all_of(parts))
+
+    def _ignores_marks(self, word: bytes, units: int) -> bool:
+        """Tell whether `*` and `%` don't apply. A document with the same text has dropped its stop words."""
+        return bool(self._paired(word)) or (units > 1 and word in self._stop_words)
+
+    def _with_symbols(self, text: bytes, words: Condition | None) -> Condition | None:
+        """Require the symbols of a text too, if they stand alone or with numbers."""
+        symbols = self._tokenizer.symbols(text, self._scanner.meter)
+        if not symbols or not all(map(bytes.isdigit, self._words(text))):
+            return words
+        required = [Symbol([self._expansion.exact(one)]) for one in symbols]
+        return _all_of([*words.parts, *required] if isinstance(words, Parts) else [words, *required])
 
     # ------------------------------------------------------------------ phrases
 
     def _quoted(self, text: bytes) -> Condition:
         if text:
             readings = [*self._phrases(self._words(text)), *self._phrases(self._without_escapes(text))]
-            return _any_of(readings) or NOTHING
+            return self._with_symbols(text, _any_of(readings)) or NOTHING
         if not any(INDEX_EMPTY in self._schema.fields[field].flags for field in self._expansion.fields):
             raise CommandFailed(NO_EMPTY)
         return Terms(self._expansion.exact(b"").ranges)  # not a word, since it has no position for SLOP

@@ -22,7 +22,7 @@ from balsadb.kv.search.index import Index
 from balsadb.kv.search.schema import INDEX_EMPTY
 from balsadb.kv.search.scoring import Scorer
 from balsadb.kv.search.terms import WORD_END, words_in
-from balsadb.kv.search.text_conditions import Near, Word, alternatives
+from balsadb.kv.search.text_conditions import Near, Word, placed_words
 from balsadb.kv.store.key_encoding import end_of
 
 SELECTIVE_ENTRIES: Final = 256
@@ -144,10 +144,9 @@ class Evaluator:
     def _near(self, near: Near, found: Found) -> Found:
         """Keep the documents in which the parts that are words are near each other."""
         arrays = self._arrays
-        parts = [words for part in near.parts if (words := alternatives(part, arrays.meter)) is not None]
+        parts, span = placed_words(near, arrays.meter)
         if len(parts) < 2:
             return found
-        span = near.slop + len(parts) - 1
         positions = (positions_in(arrays, self._windows_of(words), found.numbers) for words in parts)
         if near.in_order:
             return found.only(in_order(arrays, positions, span))

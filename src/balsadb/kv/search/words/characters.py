@@ -40,5 +40,7 @@ class _Translation(dict[int, str]):
 
 SPELLINGS: Final = _Translation(unicode_tables.SPELLINGS)
 """Each character as a word has it: case-folded, and without variants of width, font or position."""
+SYMBOLS: Final = _Translation(unicode_tables.SYMBOLS)
+"""Keeps emoji, currency signs and the other symbols beyond ASCII, and deletes everything else."""
 BASE_LETTERS: Final = _Translation(unicode_tables.BASE_LETTERS)
 """Each character of a word without its accents."""

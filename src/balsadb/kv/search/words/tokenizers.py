@@ -12,7 +12,7 @@ from typing import Final
 from unicodedata import normalize
 
 from balsadb.kv.search.text import WORD_BYTES_MAX, lowered, words_of
-from balsadb.kv.search.words.characters import BASE_LETTERS, SEPARATOR, SPELLINGS
+from balsadb.kv.search.words.characters import BASE_LETTERS, SEPARATOR, SPELLINGS, SYMBOLS
 from balsadb.kv.store.work_meter import WorkMeter
 
 PIECE_BYTES: Final = 2_048
@@ -38,6 +38,10 @@ class Tokenizer(ABC):
     @abstractmethod
     def words(self, text: bytes, meter: WorkMeter) -> Iterator[list[bytes]]:
         """Yield the words of a text as they are indexed, with its stop words, some at a time."""
+
+    @abstractmethod
+    def symbols(self, text: bytes, meter: WorkMeter) -> list[bytes]:
+        """Return the distinct symbols between a text's words. Each is indexed as a word after the last."""
 
     @abstractmethod
     def stop_words(self, listed: tuple[bytes, ...]) -> frozenset[bytes]:
@@ -78,6 +82,9 @@ class _Ascii(Tokenizer):
             meter.add(len(some) + sum(map(len, some)) // 64)
             yield some
 
+    def symbols(self, text: bytes, meter: WorkMeter) -> list[bytes]:
+        return []
+
     def stop_words(self, listed: tuple[bytes, ...]) -> frozenset[bytes]:
         return frozenset(listed)
 
@@ -102,6 +109,18 @@ class _Unicode(Tokenizer):
             words[0] = (unfinished + words[0])[:WORD_BYTES_MAX]
             unfinished = words.pop()
             yield list(filter(None, words))
+
+    def symbols(self, text: bytes, meter: WorkMeter) -> list[bytes]:
+        if text.isascii():
+            return []
+        found: set[str] = set()
+        start = 0
+        while start < len(text):
+            end = _end_of_piece(text, start)
+            meter.add(1 + (end - start) // 128)
+            found.update("".join(_BEYOND_ASCII.findall(decoded(text[start:end]))).translate(SYMBOLS))
+            start = end
+        return sorted(map(encoded, found))
 
     def stop_words(self, listed: tuple[bytes, ...]) -> frozenset[bytes]:
         return _unicode_stop_words(listed)

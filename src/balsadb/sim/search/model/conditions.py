@@ -112,6 +112,8 @@ class Intersection(Condition):
     slop: float = inf
     in_order: bool = False
     weight: float = 1.0
+    pairs: list[Condition] | None = None
+    """If it stands for adjacent characters that are indexed in pairs, those."""
 
     def score(self, document: Document) -> float | None:
         """Return the weighted sum of the parts' scores."""
@@ -126,7 +128,8 @@ class Intersection(Condition):
 
     def _is_near(self, document: Document) -> bool:
         """Try every choice of one position for each word."""
-        words = [some for part in self.parts if (some := part.positions(document)) is not None]
+        parts = [part for part in self.parts if _pairs(part) or part.positions(document) is not None]
+        words = [one.positions(document) or [] for part in parts for one in _pairs(part) or [part]]
         if len(words) < 2 or (self.slop == inf and not self.in_order):
             return True
         spans = {(at, at) for at in words[0]}
@@ -137,4 +140,13 @@ class Intersection(Condition):
                 for at in some
                 if at > last or not self.in_order
             }
-        return any(last - first + 1 - len(words) <= self.slop for first, last in spans)
+        # The character after the last pair takes a position too.
+        runs = [part for part in (parts[:-1] if self.in_order else parts) if _pairs(part)]
+        taken = len(words) + min(len(runs), len(parts) - 1)
+        return any(last - first + 1 - taken <= self.slop for first, last in spans)
+
+
+def _pairs(condition: Condition) -> list[Condition]:
+    if isinstance(condition, Intersection) and len(condition.parts) == 1:
+        return condition.pairs or _pairs(condition.parts[0])
+    return []

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any, TypeAlias
 
 from balsadb.kv.search.schema import Field, Schema
-from balsadb.sim.search.model.words import decode, lower, tokenize
+from balsadb.sim.search.model.words import decode, lower, symbols, tokenize
 
 Content: TypeAlias = bytes | tuple[tuple[bytes, bytes], ...]
 """A JSON text, or the fields of a hash."""
@@ -41,9 +41,8 @@ class Document:
                 self.sort_keys[name] = lower(_show(value))
                 for text in self.values.get(name, ()):
                     self.words.append(("", ""))
-                    self.words += [
-                        (name, word) for word in tokenize(text, is_unicode) if word not in stop_words
-                    ]
+                    words = tokenize(text, is_unicode) + symbols(text, is_unicode)
+                    self.words += [(name, word) for word in words if word not in stop_words]
             elif self.values.get(name):
                 least = min(self.values[name], key=_comparable)
                 self.sort_keys[name] = _comparable(least)

@@ -61,6 +61,11 @@ class WordQuery:
         schema = self._corpus.schema
         if word.encode() in schema.stop_words:
             return None
+        if self._is_unicode and is_paired(word[0]) and len(word) > 1:
+            phrase = self._phrase(word, fields)
+            return Intersection(
+                [phrase], pairs=phrase.parts if isinstance(phrase, Intersection) else [phrase]
+            )
         if b"VERBATIM" in self._options or (self._is_unicode and any(map(is_paired, word))):
             return self._phrase(word, fields)
         wanted = stems(word, self._options.get(b"LANGUAGE", [schema.language])[0], self._is_unicode)

@@ -46,6 +46,12 @@ def tokenize(text: str, is_unicode: bool) -> list[str]:
     return words
 
 
+def symbols(text: str, is_unicode: bool) -> list[str]:
+    """Return the symbols of a text, which are indexed after its words."""
+    beyond_ascii = {one for one in text if is_unicode and not one.isascii()}
+    return sorted(one for one in beyond_ascii if unicodedata.category(one) in ("Sc", "Sm", "So"))
+
+
 @lru_cache(_CACHED)
 def fold(word: str, is_unicode: bool) -> str:
     """Return a word without the accents of its Latin and Greek letters."""
