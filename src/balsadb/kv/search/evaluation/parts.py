@@ -28,6 +28,8 @@ _INVERTED_BYTES: Final = 160
 """The memory of a term in an inverted text."""
 _LOOKUP_SEGMENTS: Final = 8
 """Looking a segment up costs as much as listing this many."""
+_READ_SEGMENTS: Final = 4
+"""Reading a word from one segment costs as much as reading it from a group of this many."""
 
 Postings: TypeAlias = Iterable[tuple[bytes, bytes]]
 """Terms, of which only the field counts, and their packed postings."""
@@ -102,7 +104,7 @@ class StoredParts:
                 self._meter.reserve(8 * len(having))
                 for number in having:
                     listed[number].append(span)
-            is_grouped = may_group and (bool(anywhere) or 2 * len(listed) > count)
+            is_grouped = may_group and (bool(anywhere) or _READ_SEGMENTS * len(listed) > count)
         if is_grouped:
             yield from self._grouped(word)
             return

@@ -99,12 +99,12 @@ class Window:
     def positions(self, among: Numbers) -> Numbers:
         """Return for each posting of some documents the document's place among them, and the position."""
         numbers = self._header()["number"]
-        is_wanted = contains(among, numbers) & self._live()
+        live = self._live()
         found = []
         for field in self._fields:
             slots, postings, shifts = self._unpack(field)
             positions = postings & (1 << shifts) - 1
-            kept = np.flatnonzero(is_wanted[slots])
+            kept = np.flatnonzero(contains(among, numbers[slots]) & live[slots])
             found.append(among.searchsorted(numbers[slots[kept]]) << _POSITION_BITS | positions[kept])
         return np.concatenate(found)
 
@@ -131,7 +131,7 @@ def windows(parts: Iterable[Part]) -> Iterator[Window]:
 
 def positions_in(arrays: Arrays, some: Iterable[Window], among: Numbers) -> Numbers:
     """Return the `Window.positions` of some windows in order."""
-    pieces = [NO_NUMBERS, *[arrays.run(one.size, one.positions, among, passes=2) for one in some]]
+    pieces = [NO_NUMBERS, *[arrays.run(one.size, one.positions, among, passes=SORT_PASSES) for one in some]]
     return arrays.run(sum(map(len, pieces)), lambda: np.sort(np.concatenate(pieces)), passes=2)
 
 
