@@ -135,6 +135,7 @@ class Library(Fed):
             self.delete(key)
         self.settle()
         assert {root.count for root in self.index._root.roots} == {0} == set(self.index.words)
+        assert self.index.size == Library().index.size
         self.do("FT.DROPINDEX i")
         assert (self.data(), self.machine.databases.total_size, self.machine.databases.kinds[0]) == (
             {},
@@ -200,6 +201,23 @@ def test_an_old_index_is_converted_beside_writes_and_restarts():
     library.check()
     assert library.index.count(ALL_TERMS) == list(library.texts.values()).count([])
     library.check_nothing_is_left_without_documents()
+
+
+@pytest.mark.parametrize("level", [TRANSPARENT, NEWEST])
+def test_halving_the_memory_limit_evicts_about_half_of_the_texts(level):
+    library = Library(level, dataclasses.replace(CURRENT, segment_texts=25))
+    databases = library.machine.databases
+    for number in range(60):
+        library.write(b"k%d" % number, [b"w%d" % one for one in library.rng.sample(range(200), 50)])
+    limit = databases.total_size // 2
+    library.do(f"RAFT.LEVEL {NEWEST}")
+    library.do(f"CONFIG.SET maxmemory {limit} maxmemory-policy allkeys-lru")
+    for key in library.rng.sample(list(library.texts), 60):
+        library.do([b"RAFT.EVICT", b"0", library.machine._space.name(key)])
+    assert 24 <= library.read("DBSIZE") <= 30
+    while databases.has_unsettled_index:
+        library.do("RAFT.STEP COMPACT 1")
+        assert databases.total_size <= limit
 
 
 def test_an_index_keeps_its_tokenizer_until_it_is_created_again():

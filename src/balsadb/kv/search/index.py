@@ -19,7 +19,8 @@ from balsadb.kv.search.schema import Schema
 from balsadb.kv.search.segments.legacy import OldWords
 from balsadb.kv.search.segments.reader import Segments
 from balsadb.kv.search.segments.writer import SegmentWriter
-from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, Row, decode_row, is_word
+from balsadb.kv.search.size import count_text, counted_bytes, uncounted
+from balsadb.kv.search.terms import Row, decode_row, is_word
 from balsadb.kv.search.vector_writer import VectorWriter
 from balsadb.kv.search.words.stems import note_word
 from balsadb.kv.search.words.tokenizers import ASCII, TOKENIZERS, Tokenizer
@@ -27,7 +28,6 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import Range, end_of, page_name, pages_of
 from balsadb.kv.store.pages import SEARCH_INDEX, SETTLED_INDEX, UNFINISHED_INDEX, Collection
-from balsadb.kv.store.usage import key_bytes
 from balsadb.kv.types.btree import ABSENT, Tree
 
 _LEAF_ROWS: Final = 8
@@ -47,7 +47,7 @@ def create_index(space: RecordSpace, schema: Schema, tokenizer: Tokenizer) -> in
     space.count_pages(1)
     space.count_kind(SEARCH_INDEX, 1)
     space.count_kind(UNFINISHED_INDEX, 1)
-    _count_bytes(space, key_bytes(b"", root))
+    _count_bytes(space, counted_bytes(root))
     return root.collection_id
 
 
@@ -95,7 +95,7 @@ class Index:
     @property
     def size(self) -> int:
         """What the index counts towards a memory limit."""
-        return key_bytes(b"", self._root)
+        return counted_bytes(self._root)
 
     @property
     def unindexed(self) -> bytes | None:
@@ -178,7 +178,8 @@ class Index:
         """Merge, compact or convert for up to about `work`. Return any key whose text needs a new slot."""
         with self._changing():
             if self.queued_segments:
-                number = SegmentWriter(self._space, self._root, self.tokenizer).advance(work)
+                with uncounted(self._root):
+                    number = SegmentWriter(self._space, self._root, self.tokenizer).advance(work)
             else:
                 number = self.old_words.advance()
         return None if number is None else self.row(number).key
@@ -213,9 +214,8 @@ class Index:
         before = [] if old is None else old.terms
         after = [] if row is None else row.terms
         is_legacy = not layout.has_segments(self._root)
-        if not is_legacy and old is not None and old.words:  # the conversion deletes the entries of words
-            before = [term for term in before if not is_word(term) or term[FIELD_BYTES:] == WORD_END]
-            self._root.extra[layout.RECORDS] -= len(old.terms) - len(before)
+        if not is_legacy and old is not None and old.words:
+            before = self.old_words.abandon(before)
         kept = set(before).intersection(after)
         for term in before:
             if term not in kept:
@@ -239,9 +239,15 @@ class Index:
 
     def _replace_text(self, old: Row | None, row: Row | None) -> None:
         if row is not None and row.new_text is not None:
-            row.text = SegmentWriter(self._space, self._root, self.tokenizer).add(row.new_text, row.number)
+            with uncounted(self._root):
+                row.text = SegmentWriter(self._space, self._root, self.tokenizer).add(
+                    row.new_text, row.number
+                )
+            count_text(self._root, row.text.weight)
         if old is not None and old.text is not None and (row is None or row.text != old.text):
-            SegmentWriter(self._space, self._root, self.tokenizer).remove(old.text)
+            with uncounted(self._root):
+                SegmentWriter(self._space, self._root, self.tokenizer).remove(old.text)
+            count_text(self._root, -old.text.weight)
 
     def drop(self) -> None:
         """Delete the index, in constant time."""

@@ -50,6 +50,8 @@ UNCONVERTED: Final = 8
 """The first and the last document number that the conversion has yet to visit; empty once it has ended."""
 DISTINCT_WORDS: Final = 9
 """The number of words in VOCABULARY."""
+UNCOUNTED: Final = 10
+"""The bytes of all items, minus what they count towards a memory limit (`kv.search.size`)."""
 
 
 def new_root(fields: int) -> Collection:
@@ -69,7 +71,7 @@ def add_segments(root: Collection, tokenizer: int) -> Collection:
     """Give a root what feature level 6 adds, and return it."""
     unconverted = [1, root.extra[LAST_NUMBER]] if root.roots[OLD_VOCABULARY].count else []
     root.roots += [empty_leaf() for _ in range(OLD_TREES, _TREES)]
-    root.extra += [tokenizer, 0, 0, [], unconverted, 0]
+    root.extra += [tokenizer, 0, 0, [], unconverted, 0, 0]
     root.measure()
     return root
 

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from balsadb.kv.search import layout
 from balsadb.kv.search.layout import NUMBER_BYTES
-from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, Row, decode_row
+from balsadb.kv.search.size import discount_entries, uncounted
+from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, Row, decode_row, is_word
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import end_of
 from balsadb.kv.store.pages import Collection
@@ -43,6 +44,16 @@ class OldWords:
         data = self._rows.get(number.to_bytes(NUMBER_BYTES))
         return row if data is not ABSENT and (row := decode_row(data)).words else None
 
+    def abandon(self, terms: list[bytes]) -> list[bytes]:
+        """Leave the entries of a replaced row's words to the conversion, and return its other terms."""
+        words: list[bytes] = []
+        others: list[bytes] = []
+        for term in terms:
+            (words if is_word(term) and term[FIELD_BYTES:] != WORD_END else others).append(term)
+        self._root.extra[layout.RECORDS] -= len(words)
+        discount_entries(self._root, words)
+        return others
+
     def advance(self) -> int | None:
         """Go on with the conversion. Return the number of a document that the caller must index again."""
         if (first := self.first) is None:
@@ -62,7 +73,8 @@ class OldWords:
             return
         prefix = self._vocabulary.at(0)[0][:FIELD_BYTES]
         # The entries of empty texts stay.
-        count = _delete_first(self._entries, end_of(prefix + WORD_END), end_of(prefix))
+        with uncounted(self._root):
+            count = _delete_first(self._entries, end_of(prefix + WORD_END), end_of(prefix))
         self._root.extra[layout.RECORDS] += count
         if not count:
             _delete_first(self._vocabulary, prefix, end_of(prefix))
