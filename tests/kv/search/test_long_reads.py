@@ -12,7 +12,7 @@ import pytest
 from greenlet import getcurrent, greenlet
 
 from balsadb.kv.documents.joining import enclose
-from balsadb.kv.search import vector_format
+from balsadb.kv.search import expansion, vector_format
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.vectors import preparation
 from balsadb.kv.store.work_meter import WorkMeter
@@ -193,3 +193,27 @@ def test_a_document_is_built_and_freed_in_steps(fed, is_aborted):
 def test_texts_are_joined_in_slices_as_at_once(sizes):
     items = [bytes([n % 251]) * size for n, size in enumerate(sizes)]
     assert b"[%b]" % b", ".join(items) == enclose(WorkMeter(), b"[", items, b", ", b"]")
+
+
+def test_a_full_cache_of_vectors_leaves_the_postings_alone(fed):
+    cache = fed.machine.state.search_cache
+    cache.bytes_max = 20_000
+    fed.batch("FT.CREATE texts PREFIX 1 t SCHEMA t TEXT", "HSET t t word")
+    assert fed.read("FT.SEARCH texts word NOCONTENT") == [1, b"t"]
+    postings = cache.segment_bytes
+    assert fed.read(NEAREST) == FOUND
+    assert cache.vector_bytes <= cache.bytes_max
+    assert cache.segment_bytes == postings > 0
+
+
+def test_a_long_expansion_can_be_suspended(monkeypatch):
+    fed = Fed()
+    fed.do("FT.CREATE i SCHEMA t TEXT")
+    fed.do("HSET k t " + ",".join(f"é{n}" for n in range(6_000)))
+    ranges = calls_of(monkeypatch, expansion, "_range")
+    read = begin(fed, "FT.SEARCH i e* NOCONTENT")
+    done = [0]
+    while not read.dead:
+        read.switch()
+        done.append(len(ranges))
+    assert max(after - before for before, after in pairwise(done)) < 6_000 <= len(ranges)

@@ -310,3 +310,23 @@ def test_the_last_failure_is_stored(field, value, cause):
     library.restart()
     assert library.index.last_failure == (b"last", b"field 'f': " + cause)
     assert library.machine.databases.total_size == library.measure()
+
+
+def test_ligatures_count_towards_the_limit_as_they_are_spelled_out(monkeypatch):
+    monkeypatch.setattr("balsadb.kv.search.rows.WORDS_BYTES_MAX", 600)
+    library = Library()
+    library.write(b"pairs", ["東".encode() * 100])
+    library.write(b"ligatures", ["\ufdfa".encode() * 100])
+    assert library.read("FT.SEARCH i * NOCONTENT") == [1, b"pairs"]
+    assert library.index.last_failure[1].endswith(b"more than 600 bytes of words")
+
+
+def test_a_write_can_be_suspended_between_long_words_with_accents(monkeypatch):
+    library = Library(limits=CURRENT)
+    events = []
+    fold = type(UNICODE).folded
+    UNICODE.stop_words(library.index.schema.stop_words)  # which are folded only once
+    monkeypatch.setattr(type(UNICODE), "folded", lambda *given: events.append("f") or fold(*given))
+    library.machine._space.meter.on_interval = lambda: events.append(" ")
+    library.write(b"k", [b"%d" % number + "é".encode() * 30_000 for number in range(5)])
+    assert 0 < max(map(len, "".join(events).split())) < 3

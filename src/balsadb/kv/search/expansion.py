@@ -23,6 +23,7 @@ from balsadb.kv.search.words.stems import (
 from balsadb.kv.search.words.tokenizers import ASCII, decoded, encoded, paired_characters, term_of
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import Range, end_of
+from balsadb.kv.types.long_lists import convert, sort
 
 DISTANCE_MAX: Final = 3
 FUZZY_BYTES_MAX: Final = 128
@@ -163,7 +164,8 @@ class Expansion:
         listed = self._list(candidates, passes) if self._index.unindexed is None else None
         if listed is None:
             return Word(self._unfolded_ranges(prefixes), passes)
-        return Word([*ranges, *map(_range, listed)])
+        terms = sort(self._meter, list(listed))
+        return Word([*ranges, *convert(self._meter, terms, lambda some: list(map(_range, some)))])
 
     def _list(self, candidates: Iterable[list[bytes]], passes: _Test) -> set[bytes] | None:
         """Return the candidates that pass a test; None if the query has too many."""

@@ -52,6 +52,8 @@ TEXT_BYTES_MAX: Final = 8 * 1024 * 1024
 """A document with more terms, more bytes of tags and numbers, or more of text and vectors, is not indexed."""
 UNICODE_WORDS_MAX: Final = 524_288
 """The Unicode tokenizer's words have their own limit, as each pair of Chinese characters is one."""
+WORDS_BYTES_MAX: Final = 2 * TEXT_BYTES_MAX
+"""The limit on all words of a document. Pairs of characters double a text, but ligatures can grow tenfold."""
 _STEPS_MIN: Final = 8_192
 _TOO_MANY: Final = b"the document has more than %d values and distinct words" % TERMS_MAX
 _TOO_LONG: Final = b"the document has more than %d bytes of text and vectors" % TEXT_BYTES_MAX
@@ -130,12 +132,15 @@ class _RowBuilder:
 
     def _read_words(self) -> TextBuilder | None:
         found = TextBuilder()
+        size = 0
         for number, field in enumerate(self._schema.fields):
             for value in self._values(field) if field.type == TEXT and NO_INDEX not in field.flags else ():
                 found.add_gap()
                 for words in self._words_of(_text(value)):
                     found.add(words_in(number), words)
                     self._check_terms(found.terms)
+                    if (size := size + len(b"".join(words))) > WORDS_BYTES_MAX:
+                        raise _Unfit(b"the document has more than %d bytes of words" % WORDS_BYTES_MAX)
         return found if found.terms else None
 
     def _words_of(self, text: bytes) -> Iterator[list[bytes]]:

@@ -84,14 +84,20 @@ class SearchCache:
         freed = 0
         while self.segments and freed < size:
             freed += self.segments.pop(next(iter(self.segments))).size
+        freed += self.shrink_vectors(size - freed)
+        while self.stems and freed < size:
+            freed += self.stems.popitem()[1].size
+        return freed
+
+    def shrink_vectors(self, size: int) -> int:
+        """Like `shrink`, for only what counts towards `bytes_max`."""
+        freed = 0
         for table in self.vectors.values():
             freed += table.drop_vectors(size - freed)
         for table in self.vectors.values():
             freed += table.drop_rounded(size - freed)
         for table in self.vectors.values():
             freed += table.drop_blocks(size - freed)
-        while self.stems and freed < size:
-            freed += self.stems.popitem()[1].size
         return freed
 
     def forget_index(self, id: int) -> None:

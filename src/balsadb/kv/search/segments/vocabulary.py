@@ -25,6 +25,8 @@ NAME_BYTES: Final = 5
 """A segment's name is its number in this many bytes."""
 _LAST_BOUND: Final = b"\xff"
 """A chunk is stored under a bound that none of its keys exceeds."""
+_FOLDED_BYTES: Final = 64
+"""Removing the accents from this many bytes is a unit of work."""
 _Value: TypeAlias = bytes | int
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -41,12 +43,16 @@ class Vocabulary:
         self._root = root
         self._chunks = Tree(space, root, layout.VOCABULARY)
         self._recent = Tree(space, root, layout.RECENT_WORDS)
-        self._key = tokenizer.vocabulary_key
+        self._tokenizer = tokenizer
 
     @property
     def count(self) -> int:
         """An estimate of the number of words."""
         return max(int(self._root.extra[layout.DISTINCT_WORDS]), len(self._recent))
+
+    def _key(self, term: bytes) -> bytes:
+        self._space.meter.add(len(term) // _FOLDED_BYTES)
+        return self._tokenizer.vocabulary_key(term)
 
     def _chunk(self, key: bytes) -> tuple[bytes, bytes]:
         """Return the bound and the bytes of the chunk in which a key belongs."""

@@ -70,8 +70,9 @@ class Loader:
     def trim(self, before: int) -> None:
         """Keep the cache within its limit. If the process has no room, undo its growth since `before`."""
         added = self.table.size - before
-        excess = self.cache.vector_bytes - self.cache.bytes_max
-        self.cache.shrink(max(excess, added) if added > 0 and self._budget.room() < 0 else excess)
+        freed = self.cache.shrink_vectors(self.cache.vector_bytes - self.cache.bytes_max)
+        if added > freed and self._budget.room() < 0:
+            self.cache.shrink(added - freed)
 
     def keep(self, block: Block) -> None:
         """Put a block into the table, as far as it fits."""
