@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any, Final, Protocol, TypeVar
 
 VECTOR_BYTES_MAX: Final = 1024 * 1024 * 1024
@@ -41,6 +42,8 @@ class SearchCache:
         """Copies of postings, by generation, index id and segment, the least recently used first."""
         self.text_searches = 0
         """How many searches have read segments."""
+        self.builders: dict[object, object] = {}
+        """For each table that is being built, the work meter of the search that builds it."""
         self.cursors: dict[int, Any] = {}
         self.cursors_opened = 0
         self._changes: dict[object, list[tuple[int, object, object]]] = {}
@@ -55,6 +58,19 @@ class SearchCache:
         cache = SearchCache(self.bytes_max)
         cache.files = self.files
         return cache
+
+    @contextmanager
+    def building(self, table: object, meter: object) -> Iterator[None]:
+        """Let the first search that builds a table go on if its client leaves.
+
+        Otherwise a client whose timeout is shorter than the build would restart it with every retry.
+        """
+        is_first = self.builders.setdefault(table, meter) is meter
+        try:
+            yield
+        finally:
+            if is_first:
+                del self.builders[table]
 
     @property
     def vector_bytes(self) -> int:

@@ -171,5 +171,6 @@ class JobQueue:
         ):
             left.remove(half_closed[-1])
         for job in [job for job in self.jobs if job.order in left and job.refusal is None]:
-            self._counts.abandoned += 1
-            self._stop(job, CLIENT_LEFT)
+            if job.meter not in self._machine.state.search_cache.builders.values():
+                self._counts.abandoned += 1
+                self._stop(job, CLIENT_LEFT)

@@ -85,7 +85,7 @@ def _renew_directory(loader: Loader, blocks: list[Block], lacking_max: int) -> N
     size = 2 * sum(block.least_size for block in blocks)
     if not loader.has_room(size - table.directory.size):
         return
-    with _busy(table):
+    with _busy(table), loader.cache.building(table, loader.meter):
         loader.meter.reserve(size)
         directory = loader.meter.offload(size // 1_024 + count // 8, lambda _: Directory(blocks))
     if table.blocks:
@@ -102,7 +102,7 @@ def _calibrate(loader: Loader, bitmaps: dict[int, int], count: int) -> None:
     if old is not None and end <= old.measure_at:
         return
     measure_at = end + count // _MEASURED_SHARE
-    with _busy(table):
+    with _busy(table), loader.cache.building(table, loader.meter):
         sample = _sample(loader, bitmaps, count)
         units = 8 * sum(map(len, sample))
         effort = None

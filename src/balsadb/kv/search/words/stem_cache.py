@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.schema import NO_STEM, TEXT
 from balsadb.kv.search.terms import words_in
@@ -22,11 +24,9 @@ def stem_table(space: Keyspace, index: Index) -> StemTable:
 
     now = space.state.view_number if space.state.is_view else space.state.search_cache.views_opened
     if table.whole_since is None or now < table.whole_since:
-        for number, field in enumerate(index.schema.fields):
-            if field.type == TEXT and NO_STEM not in field.flags:
-                for keys in index.vocabulary(words_in(number)):
-                    for key in keys:
-                        add(key)
+        with space.state.search_cache.building(table, space.meter):
+            for key in _stemmed_keys(index):
+                add(key)
         if now >= table.noted_since:
             table.whole_since = now
     # The oldest first, since writes go on while a search is suspended.
@@ -34,6 +34,13 @@ def stem_table(space: Keyspace, index: Index) -> StemTable:
         if table.new_keys:
             add(table.take_new_key())
     return table
+
+
+def _stemmed_keys(index: Index) -> Iterator[bytes]:
+    for number, field in enumerate(index.schema.fields):
+        if field.type == TEXT and NO_STEM not in field.flags:
+            for keys in index.vocabulary(words_in(number)):
+                yield from keys
 
 
 def _shared_table(space: Keyspace, index: Index) -> StemTable:
