@@ -9,7 +9,7 @@ SEARCH_BUGS = (
         "a phrase is found in a text that was replaced",
         "X3",
         30,
-        ("kv.search.evaluation.postings:Window.positions", " & self._live()", ""),
+        ("kv.search.evaluation.postings:Window.positions", " & live[slots]", ""),
         focus=SEARCHES,
     ),
     mutant(
