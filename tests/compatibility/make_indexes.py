@@ -32,7 +32,7 @@ def order(number: int) -> Words:
 
 
 def chapter(number: int, words: int) -> Words:
-    """Return the command that stores a text. Long ones are sealed, and fill a segment."""
+    """Return the command that stores a text."""
     return "HSET", f"chapter:{number}", "text", "la " * words + f"“Café” 東京都 n{number}"
 
 
@@ -57,7 +57,8 @@ ON_DISK: tuple[Words, ...] = (
     ),
     line("FT.CREATE dropped PREFIX 1 note: SCHEMA user TAG"),
     line("FT.CREATE book PREFIX 1 chapter: SCHEMA text TEXT"),
-    *(chapter(number, words) for number, words in enumerate([9_000, 260_000, 9_000, 1])),
+    *(chapter(number, words) for number, words in enumerate([20, 270_000, 20])),  # closes a segment
+    *(chapter(3, 1 + turn % 2) for turn in range(130)),  # seals a run, and leaves a tail
     line("DEL chapter:1"),
     line("FT.ALIASADD shop orders"),
     *(order(number) for number in range(12)),

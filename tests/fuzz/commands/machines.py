@@ -18,6 +18,7 @@ from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import LEGACY, Limits
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.kv.protocol.reply_size import value_bytes
+from balsadb.kv.search.size import counted_bytes
 from balsadb.kv.state.observations import Observations
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.headers import is_header
@@ -281,7 +282,7 @@ def recount(machine: StateMachine) -> tuple[tuple[int, ...], tuple[int, ...]]:
             sizes[number] += key_bytes(name, record[0]) * databases.counts_bytes
             volatile[number] += deadline_of(record) > 0
         elif number is not None and isinstance(record[0], Collection) and databases.unmeasured is None:
-            sizes[number] += key_bytes(b"", record[0]) * databases.counts_bytes  # a search index
+            sizes[number] += counted_bytes(record[0]) * databases.counts_bytes  # a search index
     return tuple(sizes), tuple(volatile)
 
 
