@@ -16,7 +16,7 @@ def test_indexes_are_listed_with_their_size_and_progress(enter, client):
     page = enter("indexes")
     expect(page.locator("#indexes")).to_contain_text("There is no search index", timeout=SOON_MS)
     client.execute_command("FT.CREATE", EVIL, "SCHEMA", "title", "TEXT", "n", "NUMERIC")
-    client.hset("good", "n", 1)
+    client.hset("good", mapping={"n": 1, "title": "word " * 100})
     client.hset("bad", "n", "x")
     cells = page.locator("#indexes tbody td")
     expect(cells.nth(3)).to_have_text("1", timeout=SOON_MS)
