@@ -30,7 +30,7 @@ def require_numpy(space: Keyspace, what: bytes) -> None:
 
 
 def _try_numpy(meter: WorkMeter) -> bytes:
-    """Return why numpy can't be imported, or nothing. Its wheels refuse processors below x86-64-v2."""
+    """Return why numpy can't be imported, or nothing. Its wheels refuse CPUs below x86-64-v2."""
     try:
         import_module("numpy")
         import_module("numpy.ma")  # which numpy.unique would import on the event loop

@@ -16,7 +16,7 @@ from balsadb.kv.store.work_meter import WorkMeter
 UNIT_BITS: Final = 64 * 1024
 """Comparing this many bits is a unit of work."""
 SLICE_WORDS: Final = 48 * 1024
-"""Codes are compared in slices of about this many words, which stay in the processor's cache."""
+"""Codes are compared in slices of about this many words, which stay in the CPU's cache."""
 
 
 class Probe:
