@@ -26,6 +26,7 @@ def test_a_figure_is_a_median_with_half_its_range_and_a_missing_one_is_blank():
 def test_every_table_of_the_page_is_written_by_the_benchmark():
     page = PAGE.read_text()
     names = ["machine", "rates", "costs", "queues", "waits", "documents", "checkpoints", "vectors"]
+    names += ["million-vectors", "text", "text-million"]
     for name in names + [f"shards-{one}" for one in Tables(0).runs]:
         page = written(page, name, "measured")
     assert not re.search(r"^\|", page, re.MULTILINE)
