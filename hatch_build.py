@@ -88,6 +88,7 @@ HOT = (
     "server/runtime/clock.py",
     "server/runtime/disk.py",
     "server/runtime/driver.py",
+    "server/runtime/ticker.py",
     "server/runtime/record_reader.py",
     "server/status/introspection.py",
     "server/telemetry/change_reporter.py",

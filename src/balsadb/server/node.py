@@ -48,9 +48,10 @@ from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.disk_guard import DiskGuard
-from balsadb.server.runtime.driver import TICK_SECONDS, Driver
+from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.memory import freeze_long_work, leaves_garbage, tune_garbage_collector
 from balsadb.server.runtime.process_memory import ProcessMemory
+from balsadb.server.runtime.ticker import TICK_SECONDS
 from balsadb.server.sharding import Sharding
 from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.parts import Parts
@@ -170,7 +171,7 @@ class Node:
         self._driver.on_collect = self._checkpoints.collect
         self._driver.has_long_records = lambda: self._checkpoints.store.has_long_records
         if not leaves_garbage(loop):
-            self._driver.on_long_work = freeze_long_work
+            self._driver.ticker.on_long_work = freeze_long_work
 
     def _add_checkpoints(self, checkpoints: Sequence[Checkpoint]) -> None:
         self._checkpoints.add(checkpoints)

@@ -35,7 +35,7 @@ PRESSURE = (
         "B3",
         "server/runtime/test_driver_order.py",
         (
-            "server.runtime.driver:Driver._on_timer",
+            "server.runtime.ticker:Ticker._on_timer",
             "self._loop.call_soon(self._loop.call_soon, self._make_tick_due)",
             "self._make_tick_due()",
         ),

@@ -13,7 +13,8 @@ import pytest
 from balsadb.raft.messages import Heartbeat
 from balsadb.replica.effects import Effects
 from balsadb.server.runtime.clock import Clock
-from balsadb.server.runtime.driver import TICK_SECONDS, Driver
+from balsadb.server.runtime.driver import Driver
+from balsadb.server.runtime.ticker import TICK_SECONDS
 
 LOOPS = [asyncio.new_event_loop]
 if sys.platform != "win32":

@@ -81,8 +81,8 @@ def test_the_objects_of_a_long_command_are_frozen_and_those_of_short_ones_are_no
     async def play() -> None:
         async with lone_node(tmp_path) as node:
             frozen = []
-            assert node._driver.on_long_work is freeze_long_work
-            node._driver.on_long_work = lambda: frozen.append(node.replica.is_busy)
+            assert node._driver.ticker.on_long_work is freeze_long_work
+            node._driver.ticker.on_long_work = lambda: frozen.append(node.replica.is_busy)
             await redis(node, *[b"RPUSH list" + b" 1" * 100] * 1_000)
             assert not frozen
             assert await redis(node, b"SORT list STORE sorted") == [b":100000"]

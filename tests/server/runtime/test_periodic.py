@@ -13,7 +13,7 @@ from balsadb.server.runtime import periodic
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.telemetry import event_log
 
-ENDS_THE_NODE = {"checkpoints.py": {"_step"}, "driver.py": {"_on_timer"}, "sharding.py": {"_step"}}
+ENDS_THE_NODE = {"checkpoints.py": {"_step"}, "ticker.py": {"_on_timer"}, "sharding.py": {"_step"}}
 """Functions that arm themselves again, where a failure ends the process, is caught, or is impossible."""
 FEW_TIMES = {"logins.py": {"change_user"}}
 """The same for a bounded number of times."""

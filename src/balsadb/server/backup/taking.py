@@ -27,7 +27,8 @@ from balsadb.server.auth.credentials import Credentials
 from balsadb.server.clients.services.read_barrier import ReadBarrier
 from balsadb.server.peers.snapshots import REST_SECONDS_MAX
 from balsadb.server.runtime.checkpoints import CheckpointWriter
-from balsadb.server.runtime.driver import TICK_SECONDS, Driver
+from balsadb.server.runtime.driver import Driver
+from balsadb.server.runtime.ticker import TICK_SECONDS
 from balsadb.server.tls.certificates import Files
 from balsadb.storage.backup.saved import Outcome
 from balsadb.storage.state.transfer import Outgoing

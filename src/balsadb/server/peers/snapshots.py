@@ -20,8 +20,9 @@ from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.types import Index, NodeId
 from balsadb.server.runtime.checkpoints import CheckpointWriter
-from balsadb.server.runtime.driver import TICK_SECONDS, Driver
+from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.failure import stop_process
+from balsadb.server.runtime.ticker import TICK_SECONDS
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.state.rocksdb import StateDirectory, StateStore
 from balsadb.storage.state.transfer import Incoming, Outgoing

@@ -23,7 +23,7 @@ from balsadb.replica.cluster.identity import OLD_META, later_start
 from balsadb.replica.limits import ReplicaOptions, staggered
 from balsadb.replica.replica import Replica
 from balsadb.server.config import ServeConfig
-from balsadb.server.runtime.driver import TICK_SECONDS
+from balsadb.server.runtime.ticker import TICK_SECONDS
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory.datadir import DataDirectory, check_permissions
 from balsadb.storage.directory.opening import open_log

@@ -31,19 +31,14 @@ from balsadb.replica.requests.request import Request
 from balsadb.server.runtime.disk import Log, LogDisk
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.runtime.record_reader import is_short, read_rest, read_some
+from balsadb.server.runtime.ticker import Ticker
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.wal.log import WalWrite
 
 _SUBSCRIBER_REPORT: Final = SubscriberReport  # a local alias saves a lookup per message, even under mypyc
 
-TICK_SECONDS: Final = 0.010
-"""Length of one tick of Raft's timers."""
 SLICE_SECONDS: Final = 0.005
 """Commands are suspended once a turn has taken this long (rule B4)."""
-LONG_TICKS: Final = 5
-"""`Driver.on_long_work` is called once this many consecutive ticks have found a command suspended."""
-END_TICKS: Final = 20
-"""Interval, in ticks, at which the end of the WAL is recorded durably, so that a lost tail is detected."""
 FETCH_BYTES_MAX: Final = 4 * 1024 * 1024
 """Bytes of entries read back from the WAL at a time (rule B2)."""
 
@@ -140,8 +135,6 @@ class Driver:
         """Called with a follower that needs a snapshot, and the minimum index of that snapshot."""
         self.on_collect: Callable[[], None] = _nothing
         """Called when WAL segments may have become obsolete."""
-        self.on_long_work: Callable[[], None] = _nothing
-        """Called at every tick while a command takes long."""
         self.has_long_records: Callable[[], bool] = _never
         """Tells whether the state has records so long that no prefetch may run on the event loop."""
         self.on_measure: Callable[[float], None] = _ignore
@@ -149,6 +142,7 @@ class Driver:
         self.on_synced: Callable[[float], None] = _ignore
         """Called with the seconds from the start of a WAL write until the loop learned that it is durable."""
         self.turns = 0
+        self.ticker = Ticker(replica, loop, self.wake, self._note_end)
         self._wal = wal
         self._clock = clock
         self._loop = loop
@@ -165,8 +159,6 @@ class Driver:
         """Until this time, prefetches run in a worker thread instead of on the event loop."""
         self._preparing = False
         self._noting = False
-        self._ticks = 0
-        self._long_ticks = 0
         self._awake = False
         """True while a turn is due."""
         self._deciding = False
@@ -174,10 +166,8 @@ class Driver:
         self._turning = False
         """True during a turn. `wake` then only sets flags, and the next turn is scheduled when the current
         one ends."""
-        self._tick_due = False
         self._called = False
         """True while a timer is set to run a turn that the replica asked for with `Effects.soon`."""
-        self._timer: asyncio.TimerHandle | None = None
         self._stopped = False
         self._applied: Configuration | None = None
         self._known: Configuration | None = None
@@ -194,14 +184,13 @@ class Driver:
     def start(self) -> None:
         """Begin to tick and to run turns."""
         self._disk.start()
-        self._timer = self._loop.call_later(TICK_SECONDS, self._on_timer)
+        self.ticker.start()
         self.wake()
 
     async def stop(self) -> None:
         """Stop running turns, after the write in flight has finished."""
         self._stopped = True
-        if self._timer is not None:
-            self._timer.cancel()
+        self.ticker.stop()
         await self._disk.stop()
         if self._wal.end_due:
             await self._loop.run_in_executor(None, self._wal.note_end)
@@ -242,17 +231,6 @@ class Driver:
             self.wake()
 
     # -------------------------------------------------------------------- time
-
-    def _on_timer(self) -> None:
-        self._timer = self._loop.call_later(TICK_SECONDS, self._on_timer)
-        # If the process was paused, this timer fires before the sockets are read. Delay the tick by one more
-        # iteration of the event loop, so that buffered heartbeats are delivered first. A pause of any length
-        # counts as a single tick (rule B3).
-        self._loop.call_soon(self._loop.call_soon, self._make_tick_due)
-
-    def _make_tick_due(self) -> None:
-        self._tick_due = True
-        self.wake()
 
     def _on_call(self) -> None:
         self._called = False
@@ -296,15 +274,8 @@ class Driver:
         now_ms, wall_ms = self._clock.monotonic_ms(), self._clock.wall_ms()
         replica = self.replica
         try:
-            if self._tick_due:
-                self._tick_due = False
-                replica.tick(now_ms, wall_ms)
-                self._ticks += 1
-                if self._ticks % END_TICKS == 0:
-                    self._note_end()
-                self._long_ticks = self._long_ticks + 1 if replica.has_suspended else 0
-                if self._long_ticks >= LONG_TICKS:
-                    self.on_long_work()
+            if self.ticker.is_due:
+                self.ticker.run(now_ms, wall_ms)
             effects = replica.turn(now_ms, wall_ms, self._disk_idle)
         except Exception as error:
             # An exception here means a broken invariant or corrupt data, so the node must stop. Exceptions

@@ -17,8 +17,8 @@ from balsadb.server.clients.commands.info import peak_bytes, resident_bytes, swa
 from balsadb.server.clients.commands.view import NodeStatus
 from balsadb.server.clients.services.subscriptions import Kind
 from balsadb.server.peers.reach import Reach
-from balsadb.server.runtime.driver import TICK_SECONDS
 from balsadb.server.runtime.periodic import Periodic
+from balsadb.server.runtime.ticker import TICK_SECONDS
 from balsadb.server.status.fault_facts import fault_facts
 from balsadb.server.status.history import History
 from balsadb.server.status.memory_facts import budget_facts, long_read_facts, memory_uses
