@@ -21,7 +21,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, NamedTuple, cast
 
 import uvloop
@@ -51,6 +51,19 @@ def encode(*commands: str) -> bytes:
     return out
 
 
+class Login(NamedTuple):
+    """What a client sends when it has connected."""
+
+    commands: tuple[str, ...] = ()
+    has_session: bool = False
+
+
+BARE = Login()
+CLERK = Login(("SELECT 1", "CLERK HELLO", "HEARTBEAT"), has_session=True)
+USER = Login(("AUTH app secret", *CLERK.commands), has_session=True)
+ADD_USER = "ACL SETUSER app on >secret ~key* +@read +@write +@connection"
+
+
 class Load(NamedTuple):
     """In each round, every client sends `request` `depth` times and waits for as many `reply`s."""
 
@@ -61,6 +74,7 @@ class Load(NamedTuple):
     rounds: int
     round_us: int
     """How far the clock moves after a round: about as long as it takes in a real cluster."""
+    login: Login = BARE
 
     @property
     def commands(self) -> int:
@@ -81,6 +95,12 @@ LOADS = {
     "GET, 1 client": Load(GET, FOUND, 1, 1, 100, 250),
     "GET, 64 clients": Load(GET, FOUND, 64, 1, 8, 2_500),
     "GET, 16 clients x 16": Load(GET, FOUND, 16, 16, 4, 5_000),
+    "session in database 1: SET, 1 client": Load(SET, OK, 1, 1, 100, 500, CLERK),
+    "session in database 1: SET, 64 clients": Load(SET, OK, 64, 1, 5, 5_000, CLERK),
+    "session in database 1: SET, 16 clients x 16": Load(SET, OK, 16, 16, 3, 10_000, CLERK),
+    "session in database 1: GET, 64 clients": Load(GET, FOUND, 64, 1, 8, 2_500, CLERK),
+    "named user: SET, 4 clients x 16": Load(SET, OK, 4, 16, 8, 2_500, USER),
+    "named user: GET, 4 clients x 16": Load(GET, FOUND, 4, 16, 8, 2_500, USER),
     "MULTI, 1 client": Load(JOB, JOB_DONE, 1, 1, 90, 1_000),
     "EVAL, 1 client": Load(encode("EVAL SCRIPT 1 KEY b"), b":1\r\n", 1, 1, 30, 1_000),
 }
@@ -147,20 +167,41 @@ def _fire(timer: asyncio.TimerHandle) -> None:
         timer._run()
 
 
+class Connection:
+    """A client's connection, and its session if it has one."""
+
+    def __init__(self, transport: asyncio.Transport) -> None:
+        self.transport = transport
+        self.session = ""
+        self._sequence = 1
+
+    def pipeline(self, load: Load, keys: Iterator[int]) -> bytes:
+        """Return the requests of one round. In a session, each SET is wrapped as a Clerk wraps its `put`."""
+        requests = [load.request] * load.depth
+        if self.session and load.request == SET:
+            first = self._sequence
+            self._sequence += load.depth
+            numbers = range(first, self._sequence)
+            requests = [encode(f"ONCE {self.session} {number} {first} SET KEY VALUE") for number in numbers]
+        return b"".join(request % next(keys) for request in requests)
+
+
+Round = list[tuple[asyncio.Transport, bytes]]
+
+
 class Clients:
     """The clients of a cluster."""
 
     def __init__(self, loop: VirtualLoop) -> None:
         self.loop = loop
-        self.transports: list[asyncio.Transport] = []
-        """The connections to the leader, and then one to the follower."""
+        self._connections: dict[Login, list[Connection]] = {}
+        """The connections to the leader. The last one of `BARE` is to the follower."""
         self._missing = 0
         self._received: list[bytes] = []
         self._done: asyncio.Future[None] = loop.create_future()
 
     def connection_made(self, transport: asyncio.Transport) -> None:
-        """Add a connection."""
-        self.transports.append(transport)
+        """Ignore the start of a connection."""
 
     def connection_lost(self, error: Exception | None) -> None:
         """Ignore the end of a connection."""
@@ -170,10 +211,42 @@ class Clients:
 
     def data_received(self, data: bytes) -> None:
         """Take replies."""
+        while data.startswith(b"-HEARTBEAT"):
+            data = data.partition(b"\n")[2]
         self._received.append(data)
         self._missing -= len(data)
         if (self._missing <= 0 or data.startswith(b"-")) and not self._done.done():
             self._done.set_result(None)
+
+    async def connect(self, address: str, login: Login) -> Connection:
+        """Add a connection."""
+        host, _, port = address.rpartition(":")
+        transport, _ = await self.loop.create_connection(
+            lambda: cast(asyncio.Protocol, self), host, int(port)
+        )
+        connection = Connection(cast(asyncio.Transport, transport))
+        self._connections.setdefault(login, []).append(connection)
+        for command in login.commands:
+            await self.ask(connection, command)
+        if login.has_session:
+            nonce = sum(map(len, self._connections.values()))
+            connection.session = (await self.ask(connection, f"SESSION OPEN {nonce} 600000")).split()[1]
+        return connection
+
+    async def ask(self, connection: Connection, command: str) -> str:
+        """Return the short reply to a command, which must succeed."""
+        await self._exchange([(connection.transport, encode(command))], 1)
+        reply = b"".join(self._received).decode("latin-1")
+        assert not reply.startswith("-"), reply
+        return reply
+
+    def _exchange(self, requests: Round, reply_bytes: int) -> asyncio.Future[None]:
+        self._missing = reply_bytes
+        self._received = []
+        self._done = self.loop.create_future()
+        for transport, data in requests:
+            transport.write(data)
+        return self._done
 
     async def settle(self) -> None:
         """Let each load begin at the same point of the nodes' timers.
@@ -184,21 +257,26 @@ class Clients:
         await self.loop.hurry(self.loop.create_task(asyncio.sleep(SETTLE_SECONDS)))
 
     async def run(self, load: Load, rounds: int, first: int = 0) -> None:
-        """Run rounds of a load on the connections from `first` on, and check the size of their replies."""
-        keys = itertools.cycle([load.request % number for number in range(KEYS)])
-        for _ in range(rounds):
-            self._missing, self._received = load.clients * load.depth * len(load.reply), []
-            self._done = self.loop.create_future()
-            for transport in self.transports[first:][: load.clients]:
-                transport.write(b"".join(itertools.islice(keys, load.depth)))
-            await self._done
+        """Run rounds of a load on the connections from `first` on."""
+        await self.play(load, self.prepare(load, rounds, first))
+
+    def prepare(self, load: Load, rounds: int, first: int = 0) -> list[Round]:
+        """Encode rounds of a load in advance, so that this work is not counted."""
+        keys = itertools.cycle(range(KEYS))
+        connections = self._connections[load.login][first:][: load.clients]
+        return [[(one.transport, one.pipeline(load, keys)) for one in connections] for _ in range(rounds)]
+
+    async def play(self, load: Load, rounds: list[Round]) -> None:
+        """Send prepared rounds, and check the size of their replies."""
+        for requests in rounds:
+            await self._exchange(requests, load.clients * load.depth * len(load.reply))
             assert not self._missing, self._received
             self.loop.advance(load.round_us)
 
 
 @contextlib.asynccontextmanager
-async def cluster(loop: VirtualLoop, directory: str) -> AsyncIterator[Clients]:
-    """Start two nodes, connect to their leader, and write the keys."""
+async def cluster(loop: VirtualLoop, directory: str, loads: list[Load]) -> AsyncIterator[Clients]:
+    """Start two nodes, connect the clients of some loads, and write the keys."""
     from balsadb import Node
     from balsadb.server.config import make_config
 
@@ -215,19 +293,23 @@ async def cluster(loop: VirtualLoop, directory: str) -> AsyncIterator[Clients]:
         await loop.hurry(loop.create_task(nodes[-1].__aenter__()))
     # The election, the cluster's id and its feature level.
     await loop.hurry(loop.create_task(asyncio.sleep(3)))
-    leader, *followers = sorted(nodes, key=lambda node: node.status().role != "leader")
+    leader, follower = sorted(nodes, key=lambda node: node.status().role != "leader")
     clients = Clients(loop)
-    for server in [leader] * max(load.clients for load in LOADS.values()) + followers:
-        port = int(server.config.listen.rpartition(":")[2])
-        await loop.create_connection(lambda: cast(asyncio.Protocol, clients), "127.0.0.1", port)
     loop.advance_when_idle(1_000, IDLE_SECONDS)
-    await clients.run(LOADS["SET, 64 clients"], KEYS // 64)
+    for login in dict.fromkeys([BARE, *[load.login for load in loads]]):
+        if login is USER:
+            await clients.ask(await clients.connect(leader.config.listen, BARE), ADD_USER)
+        for _ in range(max(load.clients for load in LOADS.values() if load.login is login)):
+            await clients.connect(leader.config.listen, login)
+        await clients.run(Load(SET, OK, 4, 16, 0, 5_000, login), KEYS // 64)
+    await clients.connect(follower.config.listen, BARE)
     yield clients
 
 
 async def count(names: list[str], directory: str) -> None:
     """Run loads between calls of `MARK`, with callgrind's instrumentation on."""
-    async with cluster(cast(VirtualLoop, asyncio.get_running_loop()), directory) as clients:
+    loop = cast(VirtualLoop, asyncio.get_running_loop())
+    async with cluster(loop, directory, [LOADS[name] for name in names]) as clients:
         for name in names:
             await clients.run(LOADS[name], WARM_ROUNDS)
         await clients.run(LOADS["SET, 64 clients"], KEYS // 64)
@@ -236,9 +318,10 @@ async def count(names: list[str], directory: str) -> None:
         for name in names:
             await clients.settle()
             await clients.run(LOADS[name], 1)
+            rounds = clients.prepare(LOADS[name], LOADS[name].rounds)
             gc.collect(1)
             getattr(os, MARK)()
-            await clients.run(LOADS[name], LOADS[name].rounds)
+            await clients.play(LOADS[name], rounds)
             getattr(os, MARK)()
 
 
