@@ -64,6 +64,8 @@ HOT = (
     "server/clients/dispatch/acl_gate.py",
     "server/clients/dispatch/command_group.py",
     "server/clients/dispatch/dispatcher.py",
+    "server/clients/dispatch/handling.py",
+    "server/clients/dispatch/node_commands.py",
     "server/clients/dispatch/transaction.py",
     "server/clients/net/authentication.py",
     "server/clients/net/base.py",

@@ -48,6 +48,7 @@ _TABLE = {
     "server/clients/net/reply_queue.py": ENCODE,
     "server/clients/dispatch/command_group.py": DISPATCH,
     "server/clients/dispatch/dispatcher.py": DISPATCH,
+    "server/clients/dispatch/handling.py": DISPATCH,
     "server/peers/admission.py": DISPATCH,
     "server/clients/net/registry.py": DISPATCH,
     "server/clients/net/registry.py:flush": ENCODE,

@@ -58,11 +58,11 @@ FEED_BUGS = (
         10,
         (
             "replica.requests.intake:Intake._queue_write",
-            "    is_small = ",
+            "    queues = ",
             "    from balsadb.kv.protocol.reply import Publication\n"
             "    published = [argv for argv in request.commands if argv[0] == b'PUBLISH']\n"
             "    self._machine.observed.messages += [Publication(*argv[1:], False) for argv in published]\n"
-            "    is_small = ",
+            "    queues = ",
         ),
         focus=FEEDS,
     ),

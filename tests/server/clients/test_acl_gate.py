@@ -42,6 +42,9 @@ class Client:
             self.accounts, self.state, self.dispatcher, self.counts, AclLog(int, describe)
         )
 
+    def request(self, *commands):
+        return self.dispatcher.make_request([command.split() for command in commands], ConnectionOrder())
+
     def groups(self, *commands):
         """Sort all of these, as a connection does, and return the pieces."""
         left = [command.split() for command in commands]
@@ -57,6 +60,30 @@ def test_each_user_has_what_stands_before_him():
     assert isinstance(Client(b"").dispatch.__self__, AuthGate)
     assert isinstance(Client(b"default").dispatch.__self__, Dispatcher)
     assert isinstance(Client(b"reader").dispatch.__self__, AclGate)
+
+
+@pytest.mark.parametrize("command", [b"GET a", b"INCR a", b"ONCE id 1 1 INCR a"])
+@pytest.mark.parametrize("change", [b"off", b"-@string", b"resetkeys", "recreate", "log out"])
+def test_data_commands_need_the_permissions_that_the_user_has_now(command, change):
+    client = Client(b"reader")
+    assert client.request(command) is not None
+    if change == "log out":
+        client.log_in(b"")
+    elif change == "recreate":
+        client.users.remove([b"reader"])
+        client.users.change(b"reader", [b"on", b"+@all", b"~*"], b"salt", 9)
+    else:
+        client.users.change(b"reader", [change], b"salt", 9)
+    assert client.request(command) is None
+
+
+def test_data_commands_are_checked_and_tagged_for_the_latest_login():
+    client = Client(b"default")
+    assert client.request(b"INCR a", b"SET a 1").asker is None
+    client.log_in(b"reader")
+    assert client.request(b"INCR a", b"SET a 1") is None
+    assert client.request(b"INCR a").asker == (b"reader", 7, 0)
+    assert client.request(b"GET a").commands == [[*SIGN, b"GET", b"a"]]
 
 
 def test_what_is_refused_keeps_its_place_among_what_is_not():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from types import SimpleNamespace
 
 import pytest
@@ -516,28 +517,50 @@ def test_stream_reads_stand_alone_only_with_block(dispatcher):
     assert (group.taken, group.waits) == (1, True)
 
 
-@pytest.mark.parametrize("before", ["", "MULTI", "SELECT 1", "READONLY", "CLIENT REPLY OFF", "SUBSCRIBE c"])
-def test_the_shortcut_for_a_lone_command_makes_the_request_of_its_group(before):
-    def prepared():
-        dispatcher = Dispatcher(ClientState(1), VIEW, CommandCounts())
-        if before:
-            dispatcher.dispatch([before.encode().split()])
+@pytest.mark.parametrize("before", ["PING", "SELECT 1", "READONLY"])
+@pytest.mark.parametrize("user", [(b"default", 0), (b"app", 7)])
+@pytest.mark.parametrize("session", ["", "once id 1 1"])
+def test_data_commands_make_the_same_request_as_in_a_group(before, user, session):
+    def prepared(counts):
+        dispatcher = Dispatcher(ClientState(1), VIEW, counts)
+        dispatcher.set_user(*user, None)
+        dispatch(dispatcher, before)
         return dispatcher
 
     def fields(request):
         names = "kind", "commands", "answers", "size", "asker", "waits", "scripts", "costly", "transaction"
-        return [getattr(request, name) or None for name in names]
+        return [getattr(request, name) or None for name in (*names, "reads")]
 
-    shortcuts = 0
-    for name in COMMANDS:
-        for count in range(6):
-            argv = [name, *[b"1"] * count]
-            if (request := prepared().make_plain(argv, ConnectionOrder())) is not None:
-                group = prepared().dispatch([argv])
-                assert (group.then, group.local, group.tracker, group.silent) == (None, None, None, False)
-                assert fields(request) == fields(group.request(ConnectionOrder(), group.readonly)), argv
-                shortcuts += 1
-    assert shortcuts == 0 if before else shortcuts > 300
+    counts = CommandCounts()
+    grouped_counts = CommandCounts()
+    direct = prepared(counts)
+    grouping = prepared(grouped_counts)
+    requests = 0
+    for name, count, others in product(COMMANDS, range(6), [[], ["GET k"], ["sEt k v", "SET k v"]]):
+        commands = [[*argv(session), name, *[b"1"] * count], *map(argv, others)]
+        if (request := direct.make_request(commands, ConnectionOrder())) is not None:
+            group = grouping.dispatch(commands, *user)
+            assert (group.then, group.local, group.ended) == (None, None, False)
+            assert fields(request) == fields(group.request(ConnectionOrder(), group.readonly)), commands
+            requests += 1
+    assert requests > 600
+    assert (counts.received, counts.wrapped) == (grouped_counts.received, grouped_counts.wrapped)
+
+
+@pytest.mark.parametrize("before", ["MULTI", "CLIENT REPLY OFF", "SUBSCRIBE c"])
+def test_data_commands_need_a_group_in_some_modes(dispatcher, before):
+    dispatch(dispatcher, before)
+    assert dispatcher.make_request([argv("GET k")], ConnectionOrder()) is None
+
+
+def test_a_request_follows_select_and_reset(dispatcher):
+    for line, asker in [("SELECT 1", (b"default", 0, 1)), ("SELECT 2", (b"default", 0, 2)), ("RESET", None)]:
+        dispatch(dispatcher, line)
+        assert dispatcher.make_request([argv("SET k v")], ConnectionOrder()).asker == asker
+
+
+def test_a_blocking_command_in_a_session_blocks_in_any_letter_case(dispatcher):
+    assert dispatch(dispatcher, "Once id 1 1 BlPop k 0").waits
 
 
 def test_a_group_that_writes_has_few_reads_that_may_be_long(dispatcher):

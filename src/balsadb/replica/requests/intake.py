@@ -68,7 +68,8 @@ class Intake:
         self._contact = contact
         self._repair = repair
         self._room = room
-        self._small_bytes = min(CHECKED_BYTES, options.large_bytes)
+        self._large_bytes = options.large_bytes
+        self._large_commands = options.large_commands
         self._disks_full = False
         """Whether the state said at the last tick that the disks are full."""
 
@@ -156,26 +157,29 @@ class Intake:
 
     def _queue_write(self, request: Request) -> ErrorReply | None:
         """Put a write into the queue of its class, or return the error for it."""
-        queues, features = self._queues, self._machine.features
-        is_small = request.size <= self._small_bytes and len(request.commands) <= self._options.large_commands
-        if is_small and not (request.scripts or self._disks_full or features.level < _NEEDED_MAX):
-            queues.proposals.add(request)
-            return None
+        queues = self._queues
         if request.size > CHECKED_BYTES or self._disks_full:
             refusal = self.find_no_room(request, 0)
             if refusal is not None:
                 return refusal
-        if features.level < _NEEDED_MAX and queues.levels.is_early(request):
+        if self._machine.features.level < _NEEDED_MAX and queues.levels.is_early(request):
             return queues.levels.hold(request)
-        is_large = queues.large.exceeds(request)
-        if is_large and features.large_requests and not request.waits:
-            queues.large.add(request)
-        elif is_large and request.size > ENTRY_REQUEST_BYTES_MAX:
-            return BLOCKING_TOO_LARGE
-        elif not is_large and request.scripts and self._machine.takes_long(request.commands):
+        if request.size > self._large_bytes or len(request.commands) > self._large_commands:
+            return self._queue_large(request)
+        if request.scripts and self._machine.takes_long(request.commands):
             queues.long.add(request)
         else:
             queues.proposals.add(request)
+        return None
+
+    def _queue_large(self, request: Request) -> ErrorReply | None:
+        """Queue a write that is larger than one log entry should be."""
+        if self._machine.features.large_requests and not request.waits:
+            self._queues.large.add(request)
+        elif request.size > ENTRY_REQUEST_BYTES_MAX:
+            return BLOCKING_TOO_LARGE
+        else:
+            self._queues.proposals.add(request)
         return None
 
     def find_no_room(self, request: Request, logged: int) -> ErrorReply | None:

@@ -40,14 +40,11 @@ class LargeWrites(RequestQueue):
         self._is_proposed = False
         """True once the first request itself is proposed, after which `Proposals` answers it."""
 
-    def exceeds(self, request: Request) -> bool:
-        """Tell whether a request is larger than one log entry should be."""
-        options = self._options
-        return request.size > options.large_bytes or len(request.commands) > options.large_commands
-
     def is_large(self, request: Request) -> bool:
         """Tell whether a request must be logged in parts. A blocking command never is: it may be retried."""
-        return self.exceeds(request) and not request.waits
+        options = self._options
+        exceeds = request.size > options.large_bytes or len(request.commands) > options.large_commands
+        return exceeds and not request.waits
 
     def add(self, request: Request) -> None:
         """Queue a large request. Its connection's later requests wait until it is answered."""

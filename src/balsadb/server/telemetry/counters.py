@@ -143,10 +143,9 @@ class CommandCounts:
         """Reset the counters that only INFO shows."""
         self.wrapped, self.rejected, self.raised, self.exact_codes = {}, {}, {}, {}
 
-    def add_wrapped(self, command: Command | None) -> None:
-        """Count the command inside a ONCE."""
-        if command is not None:
-            self.wrapped[command.name] = self.wrapped.get(command.name, 0) + 1
+    def add_wrapped(self, command: Command, number: int) -> None:
+        """Add `number` to the count of a command inside a ONCE."""
+        self.wrapped[command.name] = self.wrapped.get(command.name, 0) + number
 
     def sent(self, size: int) -> None:
         """Count a write to a client's socket."""

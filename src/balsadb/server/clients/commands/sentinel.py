@@ -1,7 +1,7 @@
 """SENTINEL: every node also answers as a Redis Sentinel that watches this cluster.
 
 Clients ask a Sentinel for "the master" and connect to the address in the reply. A node replies with the
-leader's address while it is connected to the leader; `dispatcher.py` first confirms the leader with a
+leader's address while it is connected to the leader; `NodeCommands` first confirms the leader with a
 linearizable read. During an election the node replies with its own address, because it accepts every command
 and holds it for the next leader. A real Sentinel would keep returning the dead master.
 """

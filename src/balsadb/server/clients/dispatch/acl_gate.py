@@ -45,15 +45,17 @@ Dispatch: TypeAlias = Callable[[list[list[bytes]]], CommandGroup]
 def dispatch_for(
     accounts: Accounts, state: ClientState, dispatcher: Dispatcher, counts: CommandCounts, log: AclLog
 ) -> Dispatch:
-    """Return the function that dispatches a connection's commands with its current user's permissions."""
+    """Apply the current user's permissions to a dispatcher, and return the function that makes groups."""
     if state.user == NO_USER:
+        dispatcher.set_user(NO_USER, 0, lambda commands: False)
         return AuthGate(state, counts).dispatch
     _, state.born = accounts.identify(state.user)
-    return (
-        dispatcher.dispatch
-        if state.user == DEFAULT
-        else AclGate(accounts.users, state, dispatcher, log).dispatch
-    )
+    if state.user == DEFAULT:
+        dispatcher.set_user(DEFAULT, 0, None)
+        return dispatcher.dispatch
+    gate = AclGate(accounts.users, state, dispatcher, log)
+    dispatcher.set_user(state.user, state.born, gate.permits)
+    return gate.dispatch
 
 
 class AclGate:
@@ -70,6 +72,15 @@ class AclGate:
         self._users = users
         self._user, self._born = state.user, state.born
         self._state, self._dispatcher, self._log = state, dispatcher, log
+
+    def permits(self, commands: list[list[bytes]]) -> bool:
+        """Tell whether the user may now run all of these data commands. If not, `dispatch` decides."""
+        account = self._users.find(self._user, self._born)
+        assert account is not None
+        if not account.user.on or len(commands) > CHECKED_COMMANDS_MAX:
+            return False
+        permissions = account.permissions
+        return all(permissions.refuse(unwrap_once(argv)) is None for argv in commands)
 
     def dispatch(self, commands: list[list[bytes]]) -> CommandGroup:
         """Dispatch the commands up to the first forbidden one. If the very first is forbidden, reject it."""

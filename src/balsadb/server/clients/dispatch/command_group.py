@@ -118,8 +118,7 @@ class LocalReplies:
 class CommandGroup:
     """Consecutive commands of one client that become at most one request to the replica.
 
-    A group is created for every chunk of input, so it must be cheap: state that a plain GET or SET does not
-    need is in `local` and `special`, which are usually None.
+    State that reads and writes do not need is in `local` and `special`, which are usually None.
     """
 
     __slots__ = (
@@ -222,6 +221,10 @@ class CommandGroup:
         if command.is_for_all_slots and self.is_for_one_shard(view) and _has_parts(command, view):
             command = _SLOTS_WRITE if command.kind is _WRITE else _SLOTS_READ
             argv = [command.name, OWN_SLOTS, *argv]
+        self.add(command, argv, view)
+
+    def add(self, command: Command, argv: list[bytes], view: NodeView) -> None:
+        """Add a read or write as it is."""
         if command.kind is _WRITE:
             if self.slow_reads and not self.admits(True, view):
                 return
@@ -305,11 +308,13 @@ class CommandGroup:
     def sign(self, user: bytes, born: int) -> None:
         """Tag the commands for the replica with their user and database."""
         self.asker = user, born, self.database
-        sign = [RUN_AS, user, b"%d" % born, b"%d" % self.database]
+        if not self.reads and self.special is None:
+            return
+        sign = read_prefix(user, born, self.database)
         self.reads = [(position, sign + argv) for position, argv in self.reads]
         special = self.special
         if special is not None and isinstance(special, ReadTransaction):
-            special.commands = [sign + argv for argv in special.commands]
+            special.commands = prefixed(sign, special.commands)
 
     def request(self, order: ConnectionOrder, readonly: bool) -> Request:
         """Make the request for the replica. The group must have a command that the replica answers."""
@@ -336,6 +341,21 @@ class CommandGroup:
         request.asker = self.asker if special.argv[0] == AWAIT_SUBSCRIPTIONS else None
         request.waits = self.waits
         return request
+
+
+def unchanged(reply: Reply) -> Reply:
+    """Return the reply unchanged. Used as a `CommandGroup.then` only to make later commands wait."""
+    return reply
+
+
+def read_prefix(user: bytes, born: int, database: int) -> list[bytes]:
+    """Return the arguments that make the read after them run as a user, in a database."""
+    return [RUN_AS, user, b"%d" % born, b"%d" % database]
+
+
+def prefixed(prefix: list[bytes], reads: list[list[bytes]]) -> list[list[bytes]]:
+    """Return reads with a `read_prefix` before each."""
+    return [prefix + argv for argv in reads]
 
 
 def _has_parts(command: Command, view: NodeView) -> bool:

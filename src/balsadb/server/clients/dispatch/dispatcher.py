@@ -1,112 +1,78 @@
-"""Turns one connection's parsed commands into a `CommandGroup`, which becomes a request to the replica.
+"""Turns one connection's parsed commands into a request to the replica, without touching a socket.
 
-A `Dispatcher` belongs to one connection. It splits the commands into writes, reads and replies that are known
-immediately, without touching a socket.
+Most input has only data commands of one kind, either reads or writes. It is a request as it stands, whatever
+its session, database and user. Other input is split into `CommandGroup`s, which keep writes, reads and the
+node's own replies in order.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
-from os import urandom
-from time import monotonic_ns
 from typing import Final
 
-from balsadb.kv.apply.runners import INSIDE, refuse_once
-from balsadb.kv.commands import memory
-from balsadb.kv.commands.raft import BARRIER
-from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup, wrong_arity
+from balsadb.kv.apply.runners import refuse_once
+from balsadb.kv.commands.table import COMMANDS, Kind, lookup, wrong_arity
 from balsadb.kv.protocol.batch import EXEC
-from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, SYNTAX_ERROR
+from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, NOT_ONCE
 from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
-from balsadb.kv.protocol.wrappers import OWN_SLOTS, SLOTS_READ, inner_name, unwrap_once
-from balsadb.raft.types import NO_NODE
-from balsadb.replica.requests.relayed import AWAIT_SUBSCRIPTIONS
+from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.parser import NO_MEMORY
 from balsadb.server.auth.passwords import DEFAULT
-from balsadb.server.clients.commands import acl, run
-from balsadb.server.clients.commands.config import logged_form
-from balsadb.server.clients.commands.connection import read_login
-from balsadb.server.clients.commands.pubsub import SUBSCRIBING, awaits_relay, confirm_relayed
-from balsadb.server.clients.commands.shards import logged_change
+from balsadb.server.clients.commands.pubsub import SUBSCRIBING
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState, Replies, TrackingState
-from balsadb.server.clients.context.login import Login
 from balsadb.server.clients.context.replies import unknown_command, word
-from balsadb.server.clients.dispatch.command_group import ClusterCommand, CommandGroup, UserChange
+from balsadb.server.clients.dispatch.command_group import (
+    CommandGroup,
+    prefixed,
+    read_prefix,
+    unchanged,
+)
+from balsadb.server.clients.dispatch.handling import Handling, handling_of
+from balsadb.server.clients.dispatch.node_commands import NodeCommands
 from balsadb.server.clients.dispatch.transaction import Transactions
-from balsadb.server.telemetry.counters import UNKNOWN_COMMAND, CommandCounts
+from balsadb.server.telemetry.counters import CommandCounts
 
 # Enum members are cached in globals, because looking one up for every command is measurably slow.
-_READ: Final = Kind.READ
-_WRITE: Final = Kind.WRITE
 _TRANSACTION: Final = Kind.TRANSACTION
 _ALL: Final = Replies.ALL
-_ASK: Final = RequestKind.READ
-_LOG: Final = RequestKind.WRITE
+_READ: Final = RequestKind.READ
+_STALE_READ: Final = RequestKind.STALE_READ
 _DEFAULT: Final = DEFAULT
-
-_BLOCKING: Final = frozenset(
-    name for command in COMMANDS.values() if command.waits for name in (command.name, command.name.lower())
-)
-"""Names of the blocking commands, for recognizing them inside a ONCE."""
+_ONCE: Final = COMMANDS[b"ONCE"]
 
 _ONLY_LISTENING: Final = (
     b"ERR Can't execute '%b': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed "
     b"in this context"
 )
 
-CHANGES: Final = frozenset({b"ADD", b"FINISH", b"REMOVE", b"REPLACE", b"TRANSFER"})
-"""Subcommands of RAFT that change the membership, the feature level or the leader."""
-_WITH_PASSWORDS: Final = frozenset({b"ACL", b"AUTH", b"HELLO"})
-"""Commands that may carry a password."""
-_ONCE: Final = COMMANDS[b"ONCE"]
-_MEMORY: Final = COMMANDS[b"MEMORY"]
-_OBJECT: Final = COMMANDS[b"OBJECT"]
-_PUBLISH: Final = COMMANDS[b"PUBLISH"]
-_ENDING: Final = frozenset({b"QUIT", b"RESET"})
-"""Commands that run immediately even inside MULTI."""
-_COPIES: Final = frozenset({b"WAIT", b"WAITAOF"})
-"""Commands that block until more nodes have the connection's writes."""
-_TRACKING_OPTIONS: Final = frozenset({b"TRACKING", b"CACHING"})
-"""Subcommands of CLIENT that decide which keys of later commands are tracked."""
-_OF_NODE: Final = memory.OF_NODE | {b"HELP"}
-"""Subcommands of MEMORY that the node answers locally."""
-_ABOUT_DEFAULT: Final = ([b"ACL.LIST"], [b"ACL.GETUSER", b"default"])
-_RESET: Final = Status(b"RESET")
-_PLAIN: Final = {
-    name: command
-    for command in COMMANDS.values()
-    if command.kind in (_READ, _WRITE) and command is not _ONCE and command.group != b"scripting"
-    if not (command.waits or command.subcommands or command.unlogged or command.is_for_all_slots)
-    for name in (command.name, command.name.lower())
-}
-"""The reads and writes that go to the replica as they are."""
-_PLAIN_BYTES_MAX: Final = 64 * 1024
-"""A larger command takes the way of a group, where flow control sees it."""
 
-
-def _unchanged(reply: Reply) -> Reply:
-    """Return the reply unchanged. Used as a `CommandGroup.then` only to make later commands wait."""
-    return reply
-
-
-def _random_key(is_for_one_shard: bool) -> list[bytes]:
-    """Return the read for RANDOMKEY. It has a seed, as the state machine must be deterministic (rule S4)."""
-    return [SLOTS_READ, OWN_SLOTS, b"RANDOMKEY"] if is_for_one_shard else [b"RAFT.RANDOMKEY", urandom(8)]
-
-
-def _may_block(command: Command, argv: list[bytes]) -> bool:
-    """Tell whether a blocking command may wait. XREAD and XREADGROUP without BLOCK can be pipelined."""
-    return command.group != b"stream" or any(word(argument) == b"BLOCK" for argument in argv)
+def _may_block(handling: Handling, argv: list[bytes]) -> bool:
+    """Tell whether a command may wait. XREAD and XREADGROUP without BLOCK can be pipelined."""
+    if handling.inner is not None:
+        return handling.inner.waits
+    command = handling.command
+    return command.waits and (command.group != b"stream" or any(word(one) == b"BLOCK" for one in argv))
 
 
 class Dispatcher:
-    """Splits the commands of one connection into groups."""
+    """Makes requests and groups of the commands of one connection."""
 
-    __slots__ = ("_counts", "_log_out", "_open", "_state", "_view", "transactions")
+    __slots__ = (
+        "_asker",
+        "_born",
+        "_counts",
+        "_database",
+        "_node",
+        "_permits",
+        "_prefix",
+        "_state",
+        "_user",
+        "_view",
+        "transactions",
+    )
 
     def __init__(
         self,
@@ -121,37 +87,72 @@ class Dispatcher:
         `is_open` is True if `default` needs no password.
         """
         self._state = state
-        self._open = is_open
-        self._log_out = log_out
         self._view = view
         self._counts = counts
         self.transactions = Transactions(state, view, counts)
+        self._node = NodeCommands(state, view, counts, self.transactions, log_out, is_open)
+        self._user = _DEFAULT
+        self._born = 0
+        self._permits: Callable[[list[list[bytes]]], bool] | None = None
+        self._database = 0
+        self._asker: tuple[bytes, int, int] | None = None
+        self._prefix: list[bytes] = []
+        """`_asker` tags a write with the user and `_database`, and `_prefix` a read (rule S7)."""
 
-    def make_plain(self, argv: list[bytes], order: ConnectionOrder) -> Request | None:
-        """Return the request for a lone command that needs nothing but the replica; None if it needs more.
+    def set_user(self, user: bytes, born: int, permits: Callable[[list[list[bytes]]], bool] | None) -> None:
+        """Set whose requests `make_request` makes, and the check that their commands must pass."""
+        self._user = user
+        self._born = born
+        self._permits = permits
+        self._update_tags()
 
-        The result is that of `dispatch` for the user `default`, without the cost of a group.
-        """
-        state, command = self._state, _PLAIN.get(argv[0])
-        if command is None or self.transactions.current is not None or not command.check_arity(len(argv)):
+    def _update_tags(self) -> None:
+        database = self._database = self._state.database
+        self._asker = (self._user, self._born, database) if self._born or database else None
+        self._prefix = read_prefix(self._user, self._born, database)
+
+    def make_request(self, commands: list[list[bytes]], order: ConnectionOrder) -> Request | None:
+        """Return the request for permitted data commands of one kind. For others, only return None."""
+        state = self._state
+        if self.transactions.current is not None:
             return None
-        if (
-            state.database
-            or state.readonly
-            or state.subscribed
-            or state.tracking is not None
-            or state.replies is not _ALL
-        ):
+        if state.subscribed or state.tracking is not None or state.replies is not _ALL:
             return None
+        first: Handling | None = None
+        is_uniform = True
         size = 0
-        for argument in argv:
-            size += len(argument)
-        if size > _PLAIN_BYTES_MAX:
+        for argv in commands:
+            handling = handling_of(argv)
+            if handling is None or not handling.is_data or not handling.least <= len(argv) <= handling.most:
+                return None
+            if first is None:
+                first = handling
+            elif handling is not first:
+                if handling.kind is not first.kind or self._go_apart(first, handling):
+                    return None
+                is_uniform = False
+            for argument in argv:  # in compiled code this loop is ten times as fast as `sum`
+                size += len(argument)
+        kind = None if first is None else first.kind
+        if kind is None or (self._permits is not None and not self._permits(commands)):
             return None
         state.last_command = argv[0]
-        self._counts.received[command.name] += 1
-        request = Request(order, _LOG if command.kind is _WRITE else _ASK, [argv], (), 1, size)
+        if is_uniform:
+            self._count(first, len(commands))
+        else:
+            for argv in commands:
+                self._count(handling_of(argv), 1)
+        if state.database != self._database:
+            self._update_tags()
+        request = Request(order, kind, commands, (), len(commands), size)
         request.context = state.resp3
+        if kind is not _READ:
+            request.asker = self._asker
+            return request
+        if state.readonly:
+            request.kind = _STALE_READ
+        if self._asker is not None:
+            request.commands = prefixed(self._prefix, commands)
         return request
 
     def dispatch(self, commands: list[list[bytes]], user: bytes = _DEFAULT, born: int = 0) -> CommandGroup:
@@ -167,77 +168,69 @@ class Dispatcher:
         if self._state.tracking is not None:
             commands = self._track(group, self._state.tracking, commands)
         transactions = self.transactions
-        running: Command | None = None
-        counted = 0
+        previous: Handling | None = None
         for argv in commands:
-            command = lookup(argv[0])
-            # The command counter is updated once for consecutive commands of the same name.
-            if command is not running:
-                if counted < group.taken:
-                    if self._go_apart(running, command):
-                        break
-                    self._counts.add(running, group.taken - counted)
-                running, counted = command, group.taken
-            group.taken += 1
+            handling = handling_of(argv)
+            taken = group.taken
+            if handling is not previous and taken and self._go_apart(previous, handling):
+                break
+            previous = handling
+            group.taken = taken + 1
             self._state.last_command = argv[0]
-            if command is None:
+            if handling is None:
                 self._refuse_unknown(group, argv)
-            elif not command.check_arity(len(argv)):
-                transactions.refuse(group, wrong_arity(command.name), argv)
-            elif command.kind is _TRANSACTION or (
-                transactions.current is not None and command.name not in _ENDING
+            elif not handling.least <= len(argv) <= handling.most:
+                transactions.refuse(group, wrong_arity(handling.command.name), argv)
+            elif handling.command.kind is _TRANSACTION or (
+                transactions.current is not None and handling.is_queued
             ):
-                transactions.take(group, command, argv)
-            elif command is _ONCE and (refusal := self._admit_once(argv)) is not None:
-                transactions.refuse(group, refusal, argv)
-            elif (command.waits and _may_block(command, argv)) or (
-                command is _ONCE and inner_name(argv) in _BLOCKING
-            ):
-                self._wait(group, command, argv)
-            elif command.subcommands and self._needs_node(command, argv):
-                self._local(group, command, argv)
-            elif command.kind is _WRITE or command.kind is _READ:
-                group.take(command, argv, self._view)
-            elif command.name == b"RAFT" and word(argv[1]) in CHANGES:
-                self._change(group, argv)
-            elif command.name in _COPIES:
-                self._change(group, argv, waits=True)
-            elif self._log_out is not None and command.name in _WITH_PASSWORDS:
-                self._take_passwords(group, command, argv)
+                transactions.take(group, handling.command, argv)
+            elif handling.is_data:
+                group.add(handling.command, argv, self._view)
             else:
-                self._local(group, command, argv)
+                self._take_other(group, handling, argv)
+            self._count(handling, group.taken - taken)  # 0 if the command is left for the next group
             if group.ended:
                 break
-        # `CommandCounts.add`, inlined because this runs for every chunk of input.
-        self._counts.received[UNKNOWN_COMMAND if running is None else running.name] += group.taken - counted
         if group.special is not None and group.answers > 1:
             group.wrap_transaction()
         if born or group.database:
             group.sign(user, born)
         return group
 
-    def _go_apart(self, one: Command | None, other: Command | None) -> bool:
+    def _take_other(self, group: CommandGroup, handling: Handling, argv: list[bytes]) -> None:
+        """Add a command that is neither a data command nor part of a transaction."""
+        command = handling.command
+        if handling.kind is None or (command.subcommands and self._node.is_needed(command, argv)):
+            self._node.take(group, command, argv)
+        elif command is _ONCE and handling.inner is None:
+            self.transactions.refuse(group, _refuse_once(argv), argv)
+        elif not _may_block(handling, argv):
+            group.take(command, argv, self._view)
+        elif group.stands_alone():
+            group.take(command, argv, self._view)
+            group.waits = True
+            group.then = unchanged
+
+    def _count(self, handling: Handling | None, number: int) -> None:
+        if handling is None:
+            self._counts.add(None, number)
+            return
+        self._counts.received[handling.command.name] += number
+        if handling.inner is not None and self.transactions.current is None:
+            self._counts.add_wrapped(handling.inner, number)
+
+    def _go_apart(self, one: Handling | None, other: Handling | None) -> bool:
         """Tell whether two different commands need a request each, because one is relayed."""
-        return (one is _PUBLISH or other is _PUBLISH) and self._view.shards.ownership.relayed != 0
+        if (one is not None and one.may_be_relayed) or (other is not None and other.may_be_relayed):
+            return self._view.shards.ownership.relayed != 0
+        return False
 
     def _refuse_unknown(self, group: CommandGroup, argv: list[bytes]) -> None:
         self._state.last_command = b""
         self.transactions.refuse(group, unknown_command(argv), argv)
         if argv[0] == NO_MEMORY:
             group.local_replies().retry = group.ended = True
-
-    def _admit_once(self, argv: list[bytes]) -> ErrorReply | None:
-        """Count the command inside a ONCE, or return the error for a ONCE that can never run."""
-        refusal = _refuse_once(argv)
-        if refusal is None:
-            self._counts.add_wrapped(lookup(inner_name(argv)))
-        return refusal
-
-    def _needs_node(self, command: Command, argv: list[bytes]) -> bool:
-        """Return whether an OBJECT or MEMORY subcommand needs node-local data outside the state machine."""
-        if command is _OBJECT:
-            return len(argv) == 3 and word(argv[1]) == b"FREQ" and self._view.registry.key_frequency.counting
-        return command is _MEMORY and word(argv[1]) in _OF_NODE
 
     def _dispatch_subscribed(self, argv: list[bytes]) -> CommandGroup:
         """Dispatch a command of a RESP2 client that has Pub/Sub subscriptions.
@@ -255,18 +248,11 @@ class Dispatcher:
         elif command.name == b"PING":
             group.say(self._state, self._counts, [b"pong", argv[1] if len(argv) > 1 else b""])
         elif command.name in SUBSCRIBING or command.name in (b"QUIT", b"RESET"):
-            self._local(group, command, argv)
+            self._node.take(group, command, argv)
         else:
             refusal = ErrorReply(_ONLY_LISTENING % argv[0][:SHOWN_BYTES_MAX].lower())
             self.transactions.refuse(group, refusal, argv)
         return group
-
-    def _wait(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Add a blocking command, which gets a group of its own."""
-        if not group.stands_alone():
-            return
-        group.take(command, argv, self._view)
-        group.waits, group.then = True, _unchanged
 
     def refuse(self, argv: list[bytes], refusal: ErrorReply) -> CommandGroup:
         """Return a group that rejects one command, for which the user lacks the ACL permission."""
@@ -278,139 +264,6 @@ class Dispatcher:
         self._counts.add(lookup(argv[0]), 1)
         self.transactions.refuse(group, refusal, argv)
         return group
-
-    def _change(self, group: CommandGroup, argv: list[bytes], waits: bool = False) -> None:
-        """Add a membership change or leadership transfer to `group`, or a WAIT or WAITAOF if `waits`."""
-        if group.stands_alone():
-            group.waits, group.then = waits, _unchanged if waits else None
-            group.special = ClusterCommand(argv)
-            group.answers = 1
-            group.size = sum(map(len, argv))
-
-    def _take_passwords(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Add an AUTH, HELLO or ACL command. Later commands wait while a password is checked or hashed."""
-        special: Login | UserChange | None = None
-        if command.name != b"ACL":
-            login = read_login(argv)
-            if isinstance(login, Login):
-                special = login
-        elif word(argv[1]) in acl.CHANGES and not acl.refuse_arity(argv):
-            special = UserChange(argv)
-        if special is None:
-            self._local(group, command, argv)
-        elif group.stands_alone():
-            group.special = special
-
-    def _local(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Handle a command that needs the node's or the connection's own state."""
-        state = self._state
-        if command.subcommands:
-            state.subcommand = b"%b|%b" % (command.name, word(argv[1]) if len(argv) > 1 else b"")
-        if command.name in SUBSCRIBING and awaits_relay(state, self._view, argv):
-            self._subscribe_elsewhere(group, argv)
-        else:
-            self._answer(group, command, argv)
-        if group.answers == 0:
-            group.readonly, group.resp3, group.database = state.readonly, state.resp3, state.database
-        elif (group.readonly, group.resp3, group.database) != (state.readonly, state.resp3, state.database):
-            # End the group: all its commands must share one READONLY mode, RESP version and database.
-            group.ended = True
-        about_keys = command.name == b"CLIENT" and word(argv[1]) in _TRACKING_OPTIONS
-        if command.name in SUBSCRIBING or command.name == b"MONITOR" or about_keys:
-            group.ended = True
-        if state.subscribed_since is None and any(state.subscribed.values()):
-            group.local_replies().subscribes = True
-        group.count_time()
-
-    def _subscribe_elsewhere(self, group: CommandGroup, argv: list[bytes]) -> None:
-        """Subscribe now, and confirm that once the messages of the shard of slot 0 arrive here."""
-        if group.stands_alone():
-            state = self._state
-            self._change(group, [AWAIT_SUBSCRIPTIONS])
-            group.sign(state.user, state.born)
-            group.silent = False
-            group.then = partial(confirm_relayed, state, self._view, run(state, self._view, argv))
-
-    def _answer(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        if command.name == b"RAFT" and self._takes_raft(group, argv):
-            pass
-        elif command.name == b"ACL" and word(argv[1]) in acl.READS and not acl.refuse_arity(argv):
-            asked = [b"ACL." + word(argv[1]), *argv[2:]]
-            if self._open and asked in _ABOUT_DEFAULT:
-                # The state machine can't know that `default` needs no password: that is node configuration.
-                asked.append(b"nopass")
-            group.add_read(asked)
-        elif command.name == b"CONFIG" and (write := logged_form(self._view, argv)) is not None:
-            reply = run(self._state, self._view, argv)
-            if reply is not OK:
-                group.say(self._state, self._counts, reply)
-                return
-            group.add_write(write)
-            # Later commands wait until the CONFIG SET is applied, so that a CONFIG GET sees the new value.
-            group.then, group.ended = _unchanged, True
-        elif command is _OBJECT:
-            # OBJECT FREQ needs the state machine to check that the key exists; the access count is local.
-            group.take(command, argv, self._view)
-            group.then = partial(self._view.registry.key_frequency.answer, self._state.database, argv[2])
-            group.ended = True
-        elif command.name == b"RANDOMKEY":
-            group.add_read(_random_key(group.is_for_one_shard(self._view)))
-        elif command.name == b"SENTINEL" and self._view.status().leader != NO_NODE:
-            # SENTINEL must not report a leader that has just died, so first do a linearizable read, which
-            # makes a quorum confirm the leader.
-            group.add_read([BARRIER])
-            group.then, group.ended = partial(self._run_after_read, argv), True
-        elif command.name == b"QUIT":
-            group.say(self._state, self._counts, OK)
-            group.closing = group.ended = True
-        elif command.name == b"CLIENT" and word(argv[1]) == b"PAUSE" and not group.stands_alone():
-            return  # CLIENT PAUSE starts a new group, so that it does not hold back earlier commands
-        elif command.name == b"HEARTBEAT" and not group.stands_alone():
-            return  # heartbeats begin once its reply is sent, so that must not wait for later commands
-        elif command.name == b"CLIENT" and word(argv[1]) == b"REPLY" and len(argv) == 3:
-            if group.stands_alone():
-                self._choose_replies(group, argv)
-        elif command.name == b"RESET":
-            if group.silent and not group.stands_alone():
-                return
-            group.silent = group.silent and self._state.replies is not Replies.NONE
-            self.transactions.end()
-            self._state.reset()
-            self._view.registry.forget(self._state)
-            group.say(self._state, self._counts, _RESET)
-            if self._log_out is not None:
-                # After RESET, later commands run as `default` or unauthenticated, so they need a new group.
-                group.ended = True
-                self._log_out()
-        else:
-            database, began = self._state.database, monotonic_ns()
-            group.say(self._state, self._counts, run(self._state, self._view, argv))
-            took, slow_log = monotonic_ns() - began, self._view.registry.slow_log
-            slow_log.stopwatch.add(command.name, took)
-            if took >= slow_log.limit_ns:
-                slow_log.add(self._state, argv, took)
-            if self._state.database != database:
-                self.transactions.change_database()
-
-    def _takes_raft(self, group: CommandGroup, argv: list[bytes]) -> bool:
-        """Add a RAFT command if it goes to the state machine, as DIGEST does (rule S8)."""
-        subcommand = word(argv[1])
-        if subcommand == b"DIGEST" and len(argv) == 2:
-            group.add_write([b"RAFT.DIGEST"])
-        elif subcommand == b"DIGEST" and len(argv) == 3:
-            group.add_read([b"RAFT.DIGESTAT", argv[2]])
-        elif subcommand != b"SHARD" or len(argv) == 2:
-            return False
-        elif isinstance(change := logged_change(self._view, argv), ErrorReply):
-            group.say(self._state, self._counts, change)
-        else:
-            group.add_write(change)
-            group.size += sum(map(len, change))
-        return True
-
-    def _run_after_read(self, argv: list[bytes], reply: Reply) -> Reply:
-        """Run a local command once the read before it has completed; that read's reply is dropped."""
-        return run(self._state, self._view, argv)
 
     def _track(
         self, group: CommandGroup, tracker: TrackingState, commands: list[list[bytes]]
@@ -429,8 +282,6 @@ class Dispatcher:
         tracker.caching = queued or name in (b"MULTI", b"CLIENT")
         return commands[:1]
 
-    # ------------------------------------------------------------ CLIENT REPLY
-
     def _suppress_replies(self, group: CommandGroup, commands: list[list[bytes]]) -> list[list[bytes]]:
         """Suppress a group's replies; return the affected commands: all after REPLY OFF, one after SKIP."""
         group.silent = True
@@ -439,30 +290,14 @@ class Dispatcher:
         self._state.replies = _ALL
         return commands[:1]
 
-    def _choose_replies(self, group: CommandGroup, argv: list[bytes]) -> None:
-        """Handle CLIENT REPLY ON, OFF or SKIP. SKIP applies to the next command only."""
-        state = self._state
-        match word(argv[2]):
-            case b"ON":
-                state.replies, group.silent = _ALL, False
-                group.say(self._state, self._counts, OK)
-            case b"OFF":
-                state.replies = Replies.NONE
-            case b"SKIP":
-                state.replies = Replies.NONE if state.replies is Replies.NONE else Replies.NOT_NEXT
-            case _:
-                group.say(self._state, self._counts, SYNTAX_ERROR)
 
-
-def _refuse_once(argv: list[bytes]) -> ErrorReply | None:
+def _refuse_once(argv: list[bytes]) -> ErrorReply:
     """Return the error for a ONCE that can never run, so that it is rejected before it reaches the log.
 
     An unknown inner command might be a password, which must not be logged.
     """
     name = inner_name(argv)
-    if name in INSIDE:
-        return None
     if len(name) == len(EXEC) and name.upper() == EXEC:
         return EXEC_WITHOUT_MULTI
     inner = unwrap_once(argv)
-    return unknown_command(inner) if lookup(name) is None else refuse_once(inner)
+    return unknown_command(inner) if lookup(name) is None else refuse_once(inner) or NOT_ONCE

@@ -51,6 +51,12 @@ class ClientInput:
         self.gathered_bytes += len(data)
         return len(commands)
 
+    def take_backlog(self) -> list[list[bytes]]:
+        """Remove and return the parsed commands."""
+        commands = self.backlog
+        self.backlog = []
+        return commands
+
     def remaining(self) -> bytes:
         """Return all undispatched input as RESP bytes, so that another protocol object can parse it again."""
         return b"".join(map(encode_command, self.backlog)) + self.parser.unfinished() + self.deferred.joined()

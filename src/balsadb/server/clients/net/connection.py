@@ -6,9 +6,9 @@ order, with one socket write per connection in each turn.
 
     socket -> ClientInput -> Dispatcher -> replica -> ReplyQueue -> socket
 
-`ClientConnection` moves data along this path, and `FlowControl` decides when it may. The path of a plain GET
-or SET (`data_received`, `_take`, `_submit_plain`, `flush`) tests the fields of these parts directly,
-and calls their methods only in the uncommon cases.
+`ClientConnection` moves data along this path, and `FlowControl` decides when it may. The path of a data
+command (`data_received`, `_dispatch`, `flush`) tests the fields of these parts directly, and calls
+their methods only in the uncommon cases.
 """
 
 from __future__ import annotations
@@ -191,8 +191,23 @@ class ClientConnection(Client):
                     self._flush_later()
             else:
                 self.update_memory()
-        else:
-            self._take(data)
+            return
+        parser = incoming.parser
+        commands = parser.feed(data)
+        if commands:
+            if flow.stall is None:
+                self.stuck_since_ms = 0
+            registry.scheduler.commands_processed += len(commands)
+            self._dispatch(commands)
+        elif parser.error is not None or not self.stuck_since_ms:
+            self._end_of_input()  # not for each chunk: it is slow for a command with many arguments
+        if (
+            not parser.at_boundary
+            or self.buffered_bytes
+            or flow.stall is not None
+            or self._dispatcher.transactions.current is not None
+        ):
+            self.update_memory()
 
     def _take_deferred(self) -> None:
         """Parse deferred input in slices, within this turn's budget and the client's in-flight limits.
@@ -234,7 +249,7 @@ class ClientConnection(Client):
         elif incoming.backlog:
             if flow.stall is None:
                 self.stuck_since_ms = 0
-            self._advance()
+            self._dispatch(incoming.take_backlog())
         elif incoming.parser.error is not None:
             self._end_of_input()
         elif not self.stuck_since_ms and incoming.parser.buffered_bytes:
@@ -250,52 +265,23 @@ class ClientConnection(Client):
             self._end_of_input()
         self.update_memory()
 
-    def _take(self, data: bytes) -> None:
-        """Parse a chunk of input and dispatch its commands right away."""
-        incoming, flow = self._input, self._flow
-        parser = incoming.parser
-        commands = parser.feed(data)
-        if commands:
-            if flow.stall is None:
-                self.stuck_since_ms = 0
-            self._registry.scheduler.commands_processed += len(commands)
-            if len(commands) == 1 and parser.at_boundary and self._submit_plain(commands[0]):
-                pass
-            elif incoming.backlog:
-                incoming.backlog += commands
-                self._advance()
-            else:
-                incoming.backlog = commands
-                self._advance()
-        elif parser.error is not None:
-            self._end_of_input()
-        # `buffered_bytes` is checked last: it is slow for an unfinished command with many arguments.
-        elif not self.stuck_since_ms and parser.buffered_bytes:
-            flow.start_stuck_timer(self)
-        if (
-            not parser.at_boundary
-            or self.buffered_bytes
-            or flow.stall is not None
-            or self._dispatcher.transactions.current is not None
-        ):
-            self.update_memory()
-
-    def _submit_plain(self, argv: list[bytes]) -> bool:
-        """Submit the only command of an idle connection, as most are. Return False if it needs a group."""
+    def _dispatch(self, commands: list[list[bytes]]) -> None:
+        """Submit newly parsed commands as one request, or else add them to the backlog of groups."""
         registry = self._registry
-        replies = self._replies
         incoming = self._input
-        if replies.items or incoming.backlog or incoming.eof or self._gate is not None:
-            return False
-        if registry.monitors.clients or registry.key_frequency.counting:
-            return False
-        if (request := self._dispatcher.make_plain(argv, self._order)) is None:
-            return False
-        self.state.last_command_ms = registry.replica.wall_ms
-        replies.items.append(request)
-        replies.unanswered += 1
-        registry.submit(request)
-        return True
+        if (
+            self._replies.awaited is not None
+            or incoming.backlog
+            or registry.monitors.clients
+            or registry.key_frequency.counting
+            or (request := self._dispatcher.make_request(commands, self._order)) is None
+        ):
+            incoming.backlog += commands
+            self._advance()
+            return
+        self._submit_request(request)
+        if incoming.eof or not incoming.parser.at_boundary:
+            self._end_of_input()
 
     def _advance(self) -> None:
         """Dispatch the next command group from the backlog of parsed commands."""
@@ -321,16 +307,14 @@ class ClientConnection(Client):
             flow.pause_reading(self)  # the remaining commands are dispatched once this group is answered
         if group.closing:
             self.close_after_replies()
-        elif not incoming.backlog and (
-            (incoming.eof and not incoming.deferred.length) or not incoming.parser.at_boundary
-        ):
+        elif not incoming.backlog and (incoming.eof or not incoming.parser.at_boundary):
             self._end_of_input()
-            if incoming.parser.error is None and incoming.parser.buffered_bytes:
-                flow.start_stuck_timer(self)
 
     def _end_of_input(self) -> None:
-        """After a protocol error or EOF, close once the earlier commands are answered."""
+        """Handle what follows the last complete command: a protocol error, EOF or an unfinished command."""
         parser = self._input.parser
+        if parser.buffered_bytes:
+            self._flow.start_stuck_timer(self)
         if self._flow.closing:
             return
         if parser.error is not None:
@@ -339,6 +323,16 @@ class ClientConnection(Client):
             self._replies.items.append(b"" if silent else b"-ERR %b\r\n" % parser.error)
         if parser.error is not None or (self._input.eof and not self._input.deferred.length):
             self.close_after_replies()
+
+    def _submit_request(self, request: Request) -> None:
+        registry = self._registry
+        replies = self._replies
+        self.state.last_command_ms = registry.replica.wall_ms
+        replies.items.append(request)
+        replies.unanswered += request.answers
+        if replies.unanswered > UNANSWERED_COMMANDS_MAX or self._order.held_bytes > UNANSWERED_BYTES_MAX:
+            self._flow.pause_reading(self)
+        registry.submit(request)
 
     def _submit(self, group: CommandGroup) -> None:
         """Queue a group's replies, and submit a request to the replica if the group needs one."""
@@ -355,11 +349,7 @@ class ClientConnection(Client):
             request.context = None if group.silent else group.resp3
             if group.then is not None:
                 replies.awaited = request, group.then
-            replies.items.append(request)
-            replies.unanswered += group.answers
-            if replies.unanswered > UNANSWERED_COMMANDS_MAX or self._order.held_bytes > UNANSWERED_BYTES_MAX:
-                self._flow.pause_reading(self)
-            registry.submit(request)
+            self._submit_request(request)
         elif local is not None and local.literals:
             replies.add_leading(local.literals)
             self._flush_later()
@@ -376,9 +366,7 @@ class ClientConnection(Client):
         # With an order of its own, the request does not wait for the connection's writes.
         request = Request(ConnectionOrder(self), RequestKind.CLOCK, [], (), 1, 0)
         self.state.subscribed_since = request
-        self._replies.items.append(request)
-        self._replies.unanswered += 1
-        self._registry.submit(request)
+        self._submit_request(request)
 
     # ------------------------------------------------------------------- users
 
@@ -480,7 +468,7 @@ class ClientConnection(Client):
                 event_log.say("client-closed", "warning", remote=self.state.address, message=str(closed))
                 self.drop()
                 return
-            if size > OUTPUT_BYTES_HIGH or self._replies.is_partly_sent:
+            if size > OUTPUT_BYTES_HIGH or (out and self._replies.is_partly_sent):
                 # The remaining replies are sent after those of other clients.
                 self._registry.scheduler.write_later(self)
             # After a reset, uvloop's `write` raises, and `connection_lost` comes only in the next iteration.
