@@ -83,8 +83,7 @@ def _some_session() -> Session:
         MapReply([(b"a", [1])]),
     )
     for number, reply in zip((*range(1, 9), 99), replies, strict=True):
-        note = session.done[number] = CommandRecord(b"c" * 8)
-        note.reply = reply
+        session.done[number] = CommandRecord(b"c" * 8, reply, 0)
     return session
 
 

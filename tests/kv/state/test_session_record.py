@@ -26,9 +26,7 @@ def entry(*commands: list[bytes]) -> bytes:
 
 def run(newest: RecentRecords, position: int = 0) -> CommandRecord:
     """Let a command of the newest entry run."""
-    note = newest.note(position)
-    newest.ran(note)
-    return note
+    return newest.note(position, None, 0)
 
 
 @pytest.fixture
@@ -92,9 +90,7 @@ def test_all_entries_together_keep_few_notes_waiting(newest):
 
 
 def test_a_large_reply_is_gone_when_its_session_has_forgotten_it(newest):
-    note = newest.note(0)
-    note.size = HELD_REPLY_BYTES_MAX + 1
-    newest.ran(note)
+    note = newest.note(0, None, HELD_REPLY_BYTES_MAX + 1)
     assert not note.has_source
     unshared = object()  # what a local variable and an argument count depends on the version of Python
     counts = sys.getrefcount(note), sys.getrefcount(unshared)

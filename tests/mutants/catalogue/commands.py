@@ -6,7 +6,7 @@ from mutants.catalogue.mutant import ANY_COMMAND, fuzzed, mutant
 
 _SPINNING_READ = (
     "kv.apply.execution:Execution._run_uncommon",
-    "space.position = position  # so a following",
+    "space.position = last  # so a following",
     "pass  #",
 )
 

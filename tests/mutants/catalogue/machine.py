@@ -9,8 +9,8 @@ MACHINE = (
         40,
         (
             "kv.apply.execution:Execution._run",
-            "space.position = position\n",
-            "space.position = len(replies)\n",
+            "space.position = start = position\n",
+            "space.position, start = len(replies), position\n",
         ),
     ),
     scripted(

@@ -72,9 +72,11 @@ SESSIONS = (
         40,
         (
             "kv.apply.transactions:run_transaction_once",
-            "attempt.end(space, run_transaction(space, commands, position, count))",
-            "run_transaction(space, commands, position, count)",
+            "lambda: run_transaction(space, commands, position, count),\n    )",
+            "lambda: OVER_BUDGET,\n    )\n"
+            "    return run_transaction(space, commands, position, count) if got is OVER_BUDGET else got",
         ),
+        ("kv.apply.transactions:run_transaction_once", "return run_once(", "got = run_once("),
         focus={"nodes": 3},
     ),
     scripted(

@@ -12,9 +12,9 @@ SHARD_BUGS = (
         "D1",
         60,
         (
-            "kv.apply.execution:Execution._run_uncommon",
-            "if _is_guarded(space):",
-            "if space.state.shards.foreign:",
+            "kv.apply.execution:_is_guarded",
+            "shards.guarded",
+            "shards.foreign",
         ),
         focus=SPLITS,
     ),

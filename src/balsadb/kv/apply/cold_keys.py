@@ -28,7 +28,13 @@ from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
 from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.wrappers import run_as_database, unwrap_once, unwrap_run_as, unwrap_transactions
+from balsadb.kv.protocol.wrappers import (
+    HEADER_ARGUMENTS,
+    run_as_database,
+    unwrap_once,
+    unwrap_run_as,
+    unwrap_transactions,
+)
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.steps import EXPIRY_WORK
 from balsadb.kv.store.cached_store import CachedStore
@@ -208,10 +214,11 @@ def _cold_names_of(
     chosen = database
     if argv and argv[0] == RUN_AS:
         chosen, argv = run_as_database(argv), unwrap_run_as(argv)
-    space.select(chosen)
+    if chosen != space.database:
+        space.select(chosen)
     is_plain = space.databases.is_plain(chosen)
-    if len(argv) == 3 and argv[0] == b"SET":  # the most common write, without the general case's lists
-        if is_plain or store.has_header(name := space.name(argv[1])):
+    if _is_simple_set(argv):  # the most common write, without the general case's lists
+        if is_plain or store.has_header(name := space.name(argv[-2])):
             return [], _HEADER
         return [name], _HEADER
     if len(argv) == 3 and argv[0] == STEP and argv[1] == EXPIRING.name:
@@ -227,6 +234,13 @@ def _cold_names_of(
     if not missing and need is not _HEADER:
         missing, need = _missing_pages(space, names, argv), _VALUE
     return missing, need
+
+
+def _is_simple_set(argv: list[bytes]) -> bool:
+    """Tell whether a command is a SET without options, in a session or not."""
+    if len(argv) == HEADER_ARGUMENTS + 3:
+        return argv[0] == b"ONCE" and argv[HEADER_ARGUMENTS] == b"SET"
+    return len(argv) == 3 and argv[0] == b"SET"
 
 
 def _missing_pages(space: Keyspace, names: list[bytes], argv: list[bytes]) -> list[bytes]:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
+from balsadb.kv.apply.callers import Callers, visible_reply
 from balsadb.kv.apply.foreign import refuse_foreign
 from balsadb.kv.apply.read_view import ReadIsLong
 from balsadb.kv.apply.reads import read_failed, run_read
@@ -23,14 +24,13 @@ from balsadb.kv.apply.runners import (
 )
 from balsadb.kv.apply.splitting import SHARD, shard
 from balsadb.kv.apply.transactions import count_commands, run_transaction, run_transaction_once
-from balsadb.kv.commands.sessions import Attempt
-from balsadb.kv.protocol.batch import EXEC, ONCE, ONCE_EXEC
-from balsadb.kv.protocol.batch_types import Caller, SelectedCaller
+from balsadb.kv.commands.sessions import run_once
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
+from balsadb.kv.protocol.batch_types import Caller
 from balsadb.kv.protocol.errors import (
     HALTING,
     NOT_LOGGED,
     OVER_BUDGET,
-    REPLY_WITHHELD,
     TOO_MUCH,
     CommandFailed,
     command_too_large,
@@ -44,9 +44,8 @@ from balsadb.kv.protocol.wrappers import unwrap_once
 from balsadb.kv.search.upkeep import update_indexes
 from balsadb.kv.state.faults import ALL_COMMANDS
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.session_record import CommandRecord, checksum_of
+from balsadb.kv.state.session_record import checksum_of
 from balsadb.kv.state.user import AccountView
-from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.work_meter import COMMAND_UNITS, UNIT_BYTES
 
 if TYPE_CHECKING:
@@ -56,15 +55,19 @@ _OVER_BUDGET: Final = OVER_BUDGET  # module-level aliases: mypyc looks up an imp
 _STATUS: Final = Status
 _ERROR: Final = ErrorReply
 _LOGGED: Final = LOGGED
+_HEADERS: Final = HEADERS
 _COMMAND_UNITS: Final = COMMAND_UNITS
 _UNIT_BYTES: Final = UNIT_BYTES
+_NO_COMMANDS: Final[tuple[list[bytes], ...]] = ()
 
 
 class Execution:
     """Runs one log entry at a time."""
 
     __slots__ = (
+        "_callers",
         "_reader",
+        "_resizes",
         "_sizes",
         "_space",
         "_work_max",
@@ -80,6 +83,7 @@ class Execution:
     def __init__(self, space: Keyspace, reader: Keyspace) -> None:
         self._space = space
         self._reader = reader
+        self._callers = Callers(space)
         self.skips: tuple[int, ...] = ()
         """Positions of the commands in the current entry that a verdict says to skip (rule S9)."""
         self.stop: i64 = 0
@@ -99,6 +103,8 @@ class Execution:
         exceeded, no further command of the entry runs. 0 without `Features.early_end`."""
         self._sizes = space.databases.sizes.copy()
         """The databases' sizes before the commands of the current entry."""
+        self._resizes = 0
+        """`Databases.resizes` when the memory limits were last checked."""
 
     def run(
         self,
@@ -122,18 +128,22 @@ class Execution:
         space.spent = space.looked = self.read_bytes = 0
         space.spent_max, self.stop = features.limits.change_bytes, len(commands)
         self.halted, self._sizes = False, space.databases.sizes.copy()
+        self._resizes = space.databases.resizes
         self._work_max = features.limits.entry_work + size if features.early_end else 0
         replies: list[Reply] = []
         position = 0
         observed.reading = False
         if observed.stopwatch is not None:
             observed.stopwatch.begin()
+        self._callers.begin(askers)
         for slot, argv in reads:
-            position = self._run_for(askers, commands, position, min(slot, len(commands)), replies)
+            position = self._run_to(commands, position, min(slot, len(commands)), replies)
             if slot > self.stop < len(commands):
                 break
             replies.append(self._read(argv))
-        self._run_for(askers, commands, position, len(commands), replies)
+        self._run_to(commands, position, len(commands), replies)
+        if askers:
+            self._callers.leave()
         observed.reading = True
         return replies
 
@@ -161,142 +171,108 @@ class Execution:
             observed.stopwatch.lap(argv)
         return reply
 
-    def _run_for(
-        self,
-        askers: Sequence[Caller],
-        commands: list[list[bytes]],
-        position: int,
-        stop: int,
-        replies: list[Reply],
-    ) -> int:
-        """Like `_run`, with each user's permissions at this point of the log (rule S7)."""
-        space = self._space
-        for asker in askers:
-            position = self._run(commands, position, min(asker.start, stop), replies)
-            end = min(asker.start + asker.count, stop)
-            if position >= end or position >= self.stop:
-                continue
-            account = space.state.users.find(asker.user, asker.born)
-            if isinstance(asker, SelectedCaller) and asker.database:
-                space.select(min(asker.database, DATABASES - 1))
-            space.caller, space.state.sessions.caller = account, b"" if account is None else asker.user
-            if account is None:
-                position = self._run(commands, position, end, replies)
-            else:
-                position = self._run_as(account, commands, position, end, replies)
-            space.caller, space.state.sessions.caller = None, b""
-            if space.database:
-                space.select(0)
-        return self._run(commands, position, stop, replies)
-
-    def _run_as(
-        self,
-        account: AccountView,
-        commands: list[list[bytes]],
-        position: int,
-        stop: int,
-        replies: list[Reply],
-    ) -> int:
-        space = self._space
+    def _run_to(self, commands: list[list[bytes]], position: int, stop: int, replies: list[Reply]) -> int:
+        """Run the commands from `position` up to `stop`; return the position at which to continue."""
+        callers = self._callers
         while position < stop and position < self.stop:
-            argv, space.position = commands[position], position
-            # In a log entry, an EXEC or ONCE.EXEC command precedes a transaction's commands. It needs no ACL
-            # check, because each command of the transaction is checked when it runs.
-            checked = not (argv and argv[0] in HEADERS) and not self._verdicts(position)
-            refusal = account.refuse(argv, space.features.level) if checked else None
-            if refusal is None:
-                start, position = position, self._run(commands, position, position + 1, replies)
-                if type(replies[-1]) is not Status:
-                    replies[-1] = _repeated(account, commands[start:position], replies[-1])
-            else:
-                replies.append(ErrorReply(refusal.text, by_node=True))
-                position += 1
+            if position >= callers.end:
+                callers.advance(position)
+            position = self._run(commands, position, stop if stop < callers.end else callers.end, replies)
         return position
 
     def _run(self, commands: list[list[bytes]], position: int, stop: int, replies: list[Reply]) -> int:
-        """Run the commands from `position` up to `stop`; return the position at which to continue."""
+        """Like `_run_to`, for commands of one user in one database."""
         space = self._space
-        meter, stopwatch = space.meter, space.observed.stopwatch
-        is_guarded = len(self.skips) > 0 or _is_guarded(space)
-        databases, pending, work_max = space.databases, space.sizes.pending, self._work_max
-        change_bytes, entry_bytes = space.features.limits.change_bytes, space.features.limits.entry_bytes
+        meter = space.meter
+        stopwatch = space.observed.stopwatch
+        databases = space.databases
+        limits = space.features.limits
+        account = space.caller
+        is_guarded = _is_guarded(space)
         while position < stop and position < self.stop:
-            space.position = position
+            space.position = start = position
             argv = commands[position]
-            spent, resizes = space.spent, databases.resizes
-            runner = _LOGGED.get(argv[0]) if argv else None
-            if (
-                runner is not None
-                and runner[1] <= len(argv) <= runner[2]
-                and spent <= space.spent_max
-                and not (is_guarded or space.full)
-            ):
+            position += 1
+            if account is not None and self._forbids(account, argv, replies):
+                continue
+            spent = space.spent
+            runner = _LOGGED.get(argv[0]) if argv and not self.skips else None
+            if runner is None or not runner[1] <= len(argv) <= runner[2]:
+                reply, position = self._run_uncommon(commands, start)
+                is_guarded = _is_guarded(space)
+            elif (is_guarded or space.full or spent > space.spent_max) and (
+                denied := _refuse(space, argv, is_guarded)
+            ) is not None:
+                reply = denied
+            else:
                 try:
                     reply = runner[0](space, argv)
                 except CommandFailed as refused:
                     reply = refused.refusal
                 if reply is _OVER_BUDGET:
                     _use_up_budget(space)
-            else:
-                reply, position = self._run_uncommon(commands, position)
-                is_guarded = is_guarded or _is_guarded(space)
-            position += 1
-            if type(reply) is not _STATUS:
-                reply = self._charge(reply, min(position, len(commands)))
-            replies.append(reply)
+            replies.append(
+                reply if type(reply) is _STATUS else self._charge(reply, commands, start, position)
+            )
             if databases.stale is not None:
                 update_indexes(space)
-            if work_max:  # the limits are then those of the newest level, which no command changes
-                space.spent_max = space.spent + change_bytes
-                if space.spent > entry_bytes or space.looked > work_max:
-                    self.stop = min(position, len(commands))
-                if pending or databases.resizes != resizes:
-                    self._check_memory(min(position, len(commands)))
-            meter.commands += 1  # `WorkMeter.add_command` and `Stopwatch.lap`, inlined for SET
+            if self._work_max:  # the limits are then those of the newest level, which no command changes
+                space.spent_max = space.spent + limits.change_bytes
+                if space.spent > limits.entry_bytes or space.looked > self._work_max:
+                    self._end_at(position)
+                if space.sizes.pending or databases.resizes != self._resizes:
+                    self._check_memory(position)
+            meter.commands += 1  # `WorkMeter.add_command`, inlined for SET
             meter.left -= _COMMAND_UNITS + (space.spent - spent) // _UNIT_BYTES
             if meter.left < 0:
                 meter.end_interval()
             if stopwatch is not None:
-                before, stopwatch.last = stopwatch.last, stopwatch.clock()
-                if argv and argv[0] != stopwatch.name:
-                    stopwatch.switch(argv, before)
-                if stopwatch.last - before >= stopwatch.limit_ns:
-                    stopwatch.note(argv, stopwatch.last - before)
+                stopwatch.lap(argv)
         return position
+
+    def _forbids(self, account: AccountView, argv: list[bytes], replies: list[Reply]) -> bool:
+        """Tell whether a user lacks the permission for the next command; if so, add its reply (rule S7)."""
+        # A transaction's header needs no permission, because each of its commands is checked when it runs.
+        if (argv and argv[0] in _HEADERS) or (self.skips and self._verdicts(self._space.position)):
+            return False
+        refusal = account.refuse(argv, self._space.features.level)
+        if refusal is not None:
+            replies.append(ErrorReply(refusal.text, by_node=True))
+        return refusal is not None
+
+    def _end_at(self, following: int) -> None:
+        self.stop = min(following, self.stop)
 
     def _check_memory(self, following: int) -> None:
         space = self._space
         space.check_memory()
+        self._resizes = space.databases.resizes
         if space.state.settings.memory.outruns_eviction(self._sizes, space.databases):
-            self.stop = following  # the origin holds the rest back
+            self._end_at(following)  # the origin holds the rest back
 
     def _run_uncommon(self, commands: list[list[bytes]], position: int) -> tuple[Reply, int]:
-        """Run or refuse any command or transaction; return the reply, and the last position that it takes."""
-        space, argv = self._space, commands[position]
-        if _is_guarded(space):
-            last = _last_of(commands, position)
-            denied = refuse_foreign(space, argv, commands[position + 1 : last + 1] if last > position else ())
-            if denied is not None:
-                return denied, last
-        if self._verdicts(position):
-            return self._skip(commands, position)
-        if space.full and (denied := refuse_growth(space, argv)) is not None:
-            return denied, position
-        if argv and argv[0] in HEADERS:
-            count = count_commands(argv, len(commands) - position - 1)
-            run = run_transaction if argv[0] == EXEC else run_transaction_once
-            reply = run(space, commands, position, count)
-            position += len(commands) if count is None else count
-            space.position = position  # so a following read is ordered after the transaction's last command
-            return reply, position
-        if space.spent > space.spent_max:
-            return OVER_BUDGET, position
-        reply = _run_alone(space, argv)
-        if reply is OVER_BUDGET:
-            _use_up_budget(space)
-        return reply, position
+        """Run or refuse a transaction, a command that `LOGGED` lacks, or one in an entry with verdicts.
 
-    def _charge(self, reply: Reply, following: int) -> Reply:
+        Return the reply, and the position that follows.
+        """
+        space = self._space
+        argv = commands[position]
+        last = _last_of(commands, position)
+        if _is_guarded(space):
+            denied = refuse_foreign(space, argv, commands[position + 1 : last + 1])
+            if denied is not None:
+                return denied, last + 1
+        if self._verdicts(position):
+            reply = self._skip(commands, position, last)
+        elif argv and argv[0] in HEADERS:
+            run = run_transaction if argv[0] == EXEC else run_transaction_once
+            reply = run(space, commands, position, last - position if last < len(commands) else None)
+        else:
+            reply = _refuse(space, argv, False) or _run_alone(space, argv)
+        space.position = last  # so a following read is ordered after a transaction's last command
+        return reply, last + 1
+
+    def _charge(self, reply: Reply, commands: list[list[bytes]], start: int, following: int) -> Reply:
         """Charge a reply to the write budget, and return it as the client gets it (rule S5).
 
         A few bytes of log can ask for gigabytes of replies, on every replica.
@@ -307,9 +283,12 @@ class Execution:
                 reply = command_too_large(space.limits.change_bytes)
             elif any(reply is one for one in HALTING):
                 # A later command might be accepted, and overtake this one (rule P9).
-                self.stop, self.halted = following, True
-        space.spent += charged_size(space, reply)
-        return reply
+                self._end_at(following)
+                self.halted = True
+        if type(reply) is not int:
+            space.spent += charged_size(space, reply)
+        account = space.caller
+        return reply if account is None else visible_reply(account, commands[start:following], reply)
 
     # ------------------------------------------------------------ commands that raise
 
@@ -317,31 +296,33 @@ class Execution:
         """Return how many verdicts say to skip the command at a position of the current entry."""
         return self.skips.count(position) + self.skips.count(ALL_COMMANDS) if self.skips else 0
 
-    def _skip(self, commands: list[list[bytes]], position: int) -> tuple[Reply, int]:
-        """Skip a command or transaction for a verdict; return the error and the last skipped position.
+    def _skip(self, commands: list[list[bytes]], position: int, last: int) -> Reply:
+        """Skip the command or transaction from `position` to `last` for a verdict; return the error.
 
         If the command is wrapped in ONCE, its session stores the error. Otherwise a retry could run although
         the client was told that nothing was done (rule S2). A second verdict on the same command means that
         storing the error raised an exception too, so then nothing is stored.
         """
-        space, argv, last = self._space, commands[position], position
+        space = self._space
+        argv = commands[position]
         refusal = undone(space.index) if position in self.skips else skipped(space.index)
-        note: CommandRecord | None = None
-        if argv and argv[0] in HEADERS:
-            count = count_commands(argv, len(commands) - position - 1)
-            last += len(commands) if count is None else count
-            if argv[0] == ONCE_EXEC and count is not None:
-                note = CommandRecord(checksum_of(commands[position + 1 : last + 1]))
+        checksum = b""
+        if argv and argv[0] == ONCE_EXEC and last < len(commands):
+            checksum = checksum_of(commands[position + 1 : last + 1])
         elif (inner := unwrap_once(argv)) is not argv:
-            note = CommandRecord(checksum_of(inner))
-        reply: Reply = refusal
-        if note is not None and self._verdicts(position) == 1:
-            attempt = Attempt(note)
-            reply = attempt.begin(space, argv)
-            if attempt.admitted:
-                reply = attempt.end(space, refusal)
-        space.position = last
-        return reply, last
+            checksum = checksum_of(inner)
+        if checksum and self._verdicts(position) == 1:
+            return run_once(space, argv, checksum, lambda: refusal)
+        return refusal
+
+
+def _refuse(space: Keyspace, argv: list[bytes], is_guarded: bool) -> ErrorReply | None:
+    """Return the error reply if a command is for another shard, or there is no room or budget for it."""
+    if is_guarded and (denied := refuse_foreign(space, argv, _NO_COMMANDS)) is not None:
+        return denied
+    if space.full and (denied := refuse_growth(space, argv)) is not None:
+        return denied
+    return _OVER_BUDGET if space.spent > space.spent_max else None
 
 
 def _is_guarded(space: Keyspace) -> bool:
@@ -349,7 +330,10 @@ def _is_guarded(space: Keyspace) -> bool:
 
 
 def _last_of(commands: list[list[bytes]], position: int) -> int:
-    """Return the last position that the command or transaction at a position takes."""
+    """Return the last position that the command or transaction at a position takes.
+
+    A transaction with a malformed header takes the rest of the batch, so its result is beyond the batch.
+    """
     if not commands[position] or commands[position][0] not in HEADERS:
         return position
     count = count_commands(commands[position], len(commands) - position - 1)
@@ -365,25 +349,17 @@ def _run_alone(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run a command named in any letter case, or reject an unknown command or a wrong arity."""
     runner = LOGGED.get(argv[0]) if argv else None
     if runner is not None and runner[1] <= len(argv) <= runner[2]:
-        return call(runner[0], space, argv)
-    if len(argv) > 1 and argv[0] == SHARD:  # not in `LOGGED`, so that `_run` sees a change of ownership
-        return call(shard, space, argv)
-    command = fitting(argv)
-    if isinstance(command, ErrorReply):
-        return command
-    return NOT_LOGGED if command.handler is None or command.unlogged else call(command.handler, space, argv)
-
-
-def _repeated(account: AccountView, commands: list[list[bytes]], reply: Reply) -> Reply:
-    """Withhold the stored reply of a retried ONCE if the user has since lost the command's ACL permission."""
-    name = commands[0][0] if commands[0] else b""
-    if name == ONCE_EXEC and isinstance(reply, list):
-        return [_withhold(account, *pair) for pair in zip(commands[1:], reply, strict=False)]
-    once = len(name) == len(ONCE) and name.upper() == ONCE
-    return _withhold(account, unwrap_once(commands[0]), reply) if once else reply
-
-
-def _withhold(account: AccountView, argv: list[bytes], reply: Reply) -> Reply:
-    if isinstance(reply, Status | ErrorReply) or account.refuse(argv) is None:
-        return reply
-    return REPLY_WITHHELD
+        handler = runner[0]
+    elif len(argv) > 1 and argv[0] == SHARD:  # not in `LOGGED`, so that `_run` sees a change of ownership
+        handler = shard
+    else:
+        command = fitting(argv)
+        if isinstance(command, ErrorReply):
+            return command
+        if command.handler is None or command.unlogged:
+            return NOT_LOGGED
+        handler = command.handler
+    reply = call(handler, space, argv)
+    if reply is _OVER_BUDGET:
+        _use_up_budget(space)
+    return reply

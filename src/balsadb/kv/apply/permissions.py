@@ -111,6 +111,17 @@ SETRANGE STRLEN SUBSTR TIME TOUCH TTL TYPE UNLINK UNWATCH WATCH
 """The commands that ACL rules may name below feature level `features.TYPES`. This set never changes."""
 
 
+_ORDINARY: Final = {
+    spelling: (command.name, (len(command.specs), command.first_key, command.last_key) == (1, 1, 1))
+    for command in COMMANDS.values()
+    if command.specs and not (command.subcommands or command.name in _MEANT or command.name in _CHANNELS)
+    for spelling in (command.name, command.name.lower())
+}
+"""The commands that need only the permission of their name, and access to their keys. Each comes with that
+name, and with whether its only key is its first argument."""
+_ONCE: Final = ONCE  # a module-level alias: mypyc looks up an imported name on every use
+
+
 def _name_at(command: Command, argv: Sequence[bytes], level: int) -> bytes | None:
     """Like `name_of`, at a feature level. RAFT FINISH is as final as a removal, and needs that permission."""
     if command.name == b"RAFT" and argv[1][:7].upper() == b"FINISH" and features_at(level).finish_permission:
@@ -155,7 +166,16 @@ def goes_with(name: bytes) -> bytes | None:
 class Permissions:
     """The compiled permissions of one user."""
 
-    __slots__ = ("_all_keys", "_allowed", "_channels", "_patterns", "_split", "_user", "wraps_exec")
+    __slots__ = (
+        "_all_keys",
+        "_allowed",
+        "_channels",
+        "_patterns",
+        "_prefixes",
+        "_split",
+        "_user",
+        "wraps_exec",
+    )
 
     def __init__(
         self, user: bytes, rules: Iterable[bytes], patterns: Iterable[bytes], channels: Iterable[bytes] = ()
@@ -178,10 +198,26 @@ class Permissions:
         self._split = [split_pattern(pattern) for pattern in patterns]
         self._all_keys = any(found == (READ | WRITE, b"*") for found in self._split)
         self._patterns = [(uses, Glob(pattern)) for uses, pattern in self._split]
+        self._prefixes = tuple(
+            [glob.prefix for uses, glob in self._patterns if uses == READ | WRITE and glob.is_prefix]
+        )
+        """The user may read and write all keys that start with one of these."""
         self._channels = {pattern: Glob(pattern) for pattern in channels}
 
     def refuse(self, argv: Sequence[bytes], level: int = NEWEST) -> ErrorReply | None:
         """Return the NOPERM error if the user may not run a command; None if the user may."""
+        if len(argv) > 1 and (ordinary := _ORDINARY.get(argv[0])) is not None:
+            has_keys = self._all_keys or (ordinary[1] and argv[1].startswith(self._prefixes))
+            if has_keys and ordinary[0] in self._allowed:
+                return None
+        elif len(argv) > HEADER_ARGUMENTS and argv[0] == _ONCE:
+            is_ordinary = argv[HEADER_ARGUMENTS] in _ORDINARY  # it is checked when it runs
+            if is_ordinary and features_at(level).free_sessions:
+                return None
+        return self._find_refusal(argv, level)
+
+    def _find_refusal(self, argv: Sequence[bytes], level: int) -> ErrorReply | None:
+        """Like `refuse`, for any command and any kind of pattern."""
         command = lookup(argv[0]) if argv else None
         name = _MEANT.get(argv[0] if command is None else command.name) if argv else None
         if command is not None:

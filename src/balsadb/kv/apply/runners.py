@@ -49,6 +49,7 @@ _Runner: TypeAlias = tuple[Handler, int, int]
 _ONCE: Final = COMMANDS[b"ONCE"]
 _STATUS: Final = Status  # module-level aliases: mypyc looks up an imported name on every use
 _NEWEST_COMMAND: Final = NEWEST_COMMAND
+_NOT_ONCE: Final = NOT_ONCE
 _SCRIPTING: Final = b"scripting"
 ANY_COUNT: Final = 2**61
 """The maximum argument count of a variadic command; small enough for mypyc to compare it unboxed."""
@@ -159,18 +160,20 @@ def name_of(argv: list[bytes]) -> str:
 
 def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply:
     """Run one command of a transaction, script or ONCE; return `refusal` if it is not allowed there."""
-    runners = INSIDE if refusal is NOT_ONCE else _WITH_SCANS if space.features.scans_inside else _TRANSACTED
-    if not space.features.databases_and_types:
-        # Older versions don't check the command inside a ONCE before logging it, so the log may hold a
-        # command that they don't know. Below feature level 3, reject such a command as unknown, so that all
-        # replicas agree.
-        runners = INSIDE
-        command = lookup(argv[0]) if argv else None
-        if command is not None and command.level >= TYPES:
-            return unknown_command(argv)
-    if space.features.level < _NEWEST_COMMAND and argv and is_too_new(argv[0], space.features.level):
-        return UNKNOWN_IN_SCRIPT if space.scripting else unknown_command(argv)
-    if space.caller is not None and (denied := space.caller.refuse(argv, space.features.level)) is not None:
+    features = space.features
+    runners = INSIDE if refusal is _NOT_ONCE else _WITH_SCANS if features.scans_inside else _TRANSACTED
+    if features.level < _NEWEST_COMMAND and argv:
+        if not features.databases_and_types:
+            # Older versions don't check the command inside a ONCE before logging it, so the log may hold a
+            # command that they don't know. Below feature level 3, reject such a command as unknown, so that
+            # all replicas agree.
+            runners = INSIDE
+            command = lookup(argv[0])
+            if command is not None and command.level >= TYPES:
+                return unknown_command(argv)
+        if is_too_new(argv[0], features.level):
+            return UNKNOWN_IN_SCRIPT if space.scripting else unknown_command(argv)
+    if space.caller is not None and (denied := space.caller.refuse(argv, features.level)) is not None:
         return denied
     if space.scripting and (denied := _refuse_in_script(space, argv)) is not None:
         return denied
@@ -183,7 +186,10 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply
         return denied
     runner = runners.get(argv[0]) if argv else None
     if runner is not None and runner[1] <= len(argv) <= runner[2]:
-        return call(runner[0], space, argv)
+        try:  # `call`, inlined for ONCE
+            return runner[0](space, argv)
+        except CommandFailed as refused:
+            return refused.refusal
     handler = _find_inside(runners, argv, refusal)
     return handler if isinstance(handler, ErrorReply) else call(handler, space, argv)
 

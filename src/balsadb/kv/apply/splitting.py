@@ -34,7 +34,7 @@ from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.crossing import changes_catalog, end_catalog_change, set_map
 from balsadb.kv.commands.databases import database_number
 from balsadb.kv.commands.functions import function
-from balsadb.kv.commands.sessions import Attempt
+from balsadb.kv.commands.sessions import run_once
 from balsadb.kv.protocol.batch import ONCE
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, unknown_command
 from balsadb.kv.protocol.limits import SESSION_NONCE_BYTES_MAX
@@ -54,7 +54,7 @@ from balsadb.kv.protocol.shard_map import (
 from balsadb.kv.protocol.wrappers import unwrap_once
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.libraries import Libraries
-from balsadb.kv.state.session_record import CommandRecord, checksum_of
+from balsadb.kv.state.session_record import checksum_of
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.pages import SEARCH_INDEX
@@ -303,13 +303,14 @@ def _run_as(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
     session = space.state.sessions.open(nonce, FORWARDED_TTL_MS, (space.index, space.position))
     if isinstance(session, ErrorReply):
         return session
-    attempt = Attempt(CommandRecord(checksum_of(command)))
-    reply = attempt.begin(space, [ONCE, session, b"1", b"1"])
-    if attempt.admitted:
-        reply = attempt.end(space, _change_catalog(space, words[1], born, command))
-    elif isinstance(reply, ErrorReply) and reply.by_node:
-        return reply
-    return [reply]
+    ran: list[Reply] = []
+
+    def run() -> Reply:
+        ran.append(_change_catalog(space, words[1], born, command))
+        return ran[0]
+
+    reply = run_once(space, [ONCE, session, b"1", b"1"], checksum_of(command), run)
+    return reply if not ran and isinstance(reply, ErrorReply) and reply.by_node else [reply]
 
 
 def _change_catalog(space: Keyspace, user: bytes, born: int, command: list[bytes]) -> Reply:

@@ -11,7 +11,7 @@ from balsadb.kv.apply.runners import (
     run_inside,
 )
 from balsadb.kv.commands.config import CONFIG_SET, EVENTS
-from balsadb.kv.commands.sessions import Attempt
+from balsadb.kv.commands.sessions import run_once
 from balsadb.kv.protocol.errors import (
     BAD_TRANSACTION,
     CROSSES_SHARDS,
@@ -25,7 +25,7 @@ from balsadb.kv.protocol.event_classes import FOLLOWED
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Blocked, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.session_record import CommandRecord, checksum_of
+from balsadb.kv.state.session_record import checksum_of
 
 
 def count_commands(header: list[bytes], available: int) -> int | None:
@@ -121,8 +121,9 @@ def run_transaction_once(
     if space.spent > space.spent_max:
         return OVER_BUDGET
     words = commands[position + 1 : position + 1 + count]
-    attempt = Attempt(CommandRecord(checksum_of(words)))
-    reply = attempt.begin(space, commands[position])
-    if not attempt.admitted:
-        return reply
-    return attempt.end(space, run_transaction(space, commands, position, count))
+    return run_once(
+        space,
+        commands[position],
+        checksum_of(words),
+        lambda: run_transaction(space, commands, position, count),
+    )

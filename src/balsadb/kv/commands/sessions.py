@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
@@ -19,16 +20,15 @@ from balsadb.kv.protocol.errors import (
 from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.limits import (
     NAME_BYTES_MAX,
-    SEQUENCE_MAX,
     SESSION_NONCE_BYTES_MAX,
     SESSION_TTL_MS_MAX,
     SESSION_TTL_MS_MIN,
 )
-from balsadb.kv.protocol.numbers import integer
+from balsadb.kv.protocol.numbers import integer, sequence_number
 from balsadb.kv.protocol.reply import OK, Blocked, ErrorReply, Reply, Status
-from balsadb.kv.protocol.wrappers import is_once, unwrap_once
+from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS, is_once, unwrap_once
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.session_record import CommandRecord
+from balsadb.kv.state.session_record import CommandRecord, checksum_of
 from balsadb.kv.state.sessions import Session
 
 _sessions = Family("sessions", level=PLAIN)
@@ -41,56 +41,41 @@ The session stores that attempt's reply, so that an earlier attempt still in fli
 client that has stopped waiting.
 """
 
+_OK: Final = OK  # module-level aliases: mypyc looks up an imported name on every use
+_NOT_ONCE: Final = NOT_ONCE
+_EXEC_BYTES: Final = len(EXEC)
 
-class Attempt:
-    """One attempt (the first try or a retry) of a command that must run exactly once."""
 
-    __slots__ = ("_is_last", "_note", "_sequence", "_session")
+def run_once(space: Keyspace, header: list[bytes], checksum: bytes, run: Callable[[], Reply] | None) -> Reply:
+    """Call `run` and store its reply, unless the session refuses the attempt or has a reply for it already.
 
-    def __init__(self, note: CommandRecord) -> None:
-        self._session: Session | None = None
-        self._sequence = 0
-        self._is_last = False
-        self._note = note
-
-    def begin(self, space: Keyspace, header: list[bytes]) -> Reply:
-        """Check the attempt against its session. If `admitted` is then False, the result is the reply to
-        send.
-
-        `header` starts with ONCE, the session id, the sequence number and the acknowledged sequence number.
-        """
-        self._is_last = header[3].endswith(LAST)
-        sequence, ack = integer(header[2]), integer(header[3].removesuffix(LAST))
-        if sequence is None or ack is None:
-            return BAD_SEQUENCE
-        if not (1 <= sequence <= SEQUENCE_MAX and 1 <= ack <= SEQUENCE_MAX):
-            return BAD_SEQUENCE
-        self._sequence = sequence
-        self._session, reply = space.state.sessions.attempt(
-            header[1], sequence, ack, self._note, (space.index, space.position), space.features.kept_replies
-        )
-        return reply
-
-    @property
-    def admitted(self) -> bool:
-        """Tell whether the command in the ONCE must run now, not be rejected or get a stored reply."""
-        return self._session is not None
-
-    def end(self, space: Keyspace, reply: Reply) -> Reply:
-        """Store the reply in the session, and return it.
-
-        Nothing is stored if the command exceeded the write budget or blocks: it has not run, so its sequence
-        number stays free for a retry.
-        """
-        assert self._session is not None
-        if self._is_last and isinstance(reply, Blocked):
+    `header` starts with ONCE, the session id, the sequence number and the acknowledged sequence number.
+    `checksum` tells a retry from another command. Without `run` and `checksum`, the command is the one that
+    follows the header in the log entry.
+    """
+    sessions = space.state.sessions
+    sequence = sequence_number(header[2])
+    ack_word = header[3]
+    if ack_word != sessions.ack_word:
+        sessions.ack_word = ack_word
+        sessions.ack = sequence if ack_word == header[2] else sequence_number(ack_word.removesuffix(LAST))
+    if not sequence or not sessions.ack:
+        return BAD_SEQUENCE
+    keeps_all = space.features.kept_replies
+    position = space.position
+    found = sessions.attempt(header[1], sequence, sessions.ack, (space.index, position), keeps_all)
+    if not isinstance(found, Session):
+        if isinstance(found, CommandRecord):
+            return found.repeat(checksum or checksum_of(header[HEADER_ARGUMENTS:]))
+        return found
+    reply = space.inside(space, header[HEADER_ARGUMENTS:], _NOT_ONCE) if run is None else run()
+    if reply is not _OK:
+        if isinstance(reply, Blocked) and ack_word.endswith(LAST):
             reply = reply.otherwise
-        if reply is not OVER_BUDGET and not isinstance(reply, Blocked):
-            keeps_all = space.features.kept_replies
-            space.spent += space.state.sessions.keep(
-                self._session, self._sequence, self._note, reply, keeps_all
-            )
-        return reply
+        if reply is OVER_BUDGET or isinstance(reply, Blocked):
+            return reply  # the command has not run, so its sequence number stays free for a retry
+    space.spent += sessions.keep(found, sequence, checksum, position, reply, keeps_all)
+    return reply
 
 
 @_sessions.command(
@@ -98,13 +83,11 @@ class Attempt:
 )
 def once(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run a command exactly once in a session, however often it is sent."""
-    command = unwrap_once(argv)
-    if len(command[0]) == len(EXEC) and command[0].upper() == EXEC:
+    name = argv[HEADER_ARGUMENTS]
+    if len(name) == _EXEC_BYTES and name.upper() == EXEC:
         # This EXEC has no MULTI: after a MULTI, the node would have logged ONCE.EXEC instead of ONCE.
         return EXEC_WITHOUT_MULTI
-    attempt = Attempt(space.state.sessions.newest.note(space.position))
-    reply = attempt.begin(space, argv)
-    return attempt.end(space, space.inside(space, command, NOT_ONCE)) if attempt.admitted else reply
+    return run_once(space, argv, b"", None)
 
 
 def last_attempt(argv: list[bytes]) -> list[bytes] | None:
@@ -145,8 +128,8 @@ def session(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _acknowledge(space: Keyspace, argv: list[bytes]) -> Reply:
-    ack = integer(argv[3])
-    if ack is None or not 1 <= ack <= SEQUENCE_MAX:
+    ack = sequence_number(argv[3])
+    if not ack:
         return BAD_SEQUENCE
     return space.state.sessions.keep_alive(argv[2], (space.index, space.position), ack) or OK
 

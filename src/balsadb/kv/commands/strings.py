@@ -16,7 +16,7 @@ from balsadb.kv.protocol.errors import SYNTAX_ERROR, VALUE_TOO_LONG, WRONG_TYPE,
 from balsadb.kv.protocol.features import PLAIN, ROBUST
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.string_writes import update
+from balsadb.kv.state.string_writes import update, write_all
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE, Record
 
@@ -101,7 +101,7 @@ def _write(space: Keyspace, key: bytes, value: bytes) -> ErrorReply | None:
 
 def _write_all(space: Keyspace, argv: list[bytes]) -> ErrorReply | None:
     new = {key for key in argv[1::2] if space.is_new(key)} if space.state.events else None
-    refusal = space.write_all(dict(zip(argv[1::2], argv[2::2], strict=True)))
+    refusal = write_all(space, dict(zip(argv[1::2], argv[2::2], strict=True)))
     if refusal is None and new is not None:
         for key in argv[1::2]:
             space.notify(events.STRING, b"set", key, key in new)

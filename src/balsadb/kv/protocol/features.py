@@ -173,7 +173,7 @@ _BY_LEVEL: Final = [Features(level) for level in range(NEWEST + 1)]
 
 def features_at(level: int) -> Features:
     """Return the behaviors of a level, for code that has no state machine. Callers must not change them."""
-    return _BY_LEVEL[min(level, NEWEST)]
+    return _BY_LEVEL[level if level < NEWEST else NEWEST]
 
 
 def is_held(level: int, supported: int = NEWEST) -> bool:

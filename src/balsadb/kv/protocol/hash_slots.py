@@ -8,6 +8,7 @@ from typing import Final
 SLOTS: Final = 16_384
 """Number of hash slots in a Redis cluster."""
 
+_OPEN: Final = ord("{")
 _CRC: Final = crc_hqx  # a module-level alias: mypyc looks up an imported name on every use
 
 
@@ -17,8 +18,8 @@ def key_slot(key: bytes) -> int:
     When the key holds a non-empty part between the first `{` and the first `}` after it, only that part, the
     hash tag, is hashed.
     """
-    start = key.find(b"{") + 1
-    if start:
+    if _OPEN in key:
+        start = key.find(b"{") + 1
         end = key.find(b"}", start)
         if end > start:
             key = key[start:end]

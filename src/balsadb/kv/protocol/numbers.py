@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from balsadb.kv.protocol.limits import SEQUENCE_MAX
+
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
@@ -12,8 +14,8 @@ INTEGER_MAX: Final = 2**63 - 1
 _TEXT_BYTES_MAX: Final = 20
 """Length of the longest 64-bit integer with its sign."""
 _SHORT_BYTES_MAX: Final = 18
-"""A number with at most this many digits always fits in 64 bits, and is parsed digit by digit. With mypyc
-that is four times as fast as int(), which matters because every ONCE carries two numbers."""
+"""A number with at most this many digits always fits in 64 bits. Compiled code parses it digit by digit,
+which is four times as fast as int(). For the interpreter, int() is faster."""
 _ZERO: Final = 0x30
 _NINE: Final = 0x39
 _SMALL: Final = 2**61
@@ -26,6 +28,17 @@ def fits(number: int) -> bool:
     return -_SMALL <= number <= _SMALL or INTEGER_MIN <= number <= INTEGER_MAX
 
 
+_IS_INTERPRETED: Final = hasattr(fits, "__code__")
+
+
+def sequence_number(text: bytes) -> int:
+    """Parse a session's sequence number; return 0 if it is not a valid one."""
+    if _IS_INTERPRETED and len(text) <= _SHORT_BYTES_MAX and text.isdigit() and text[0] != _ZERO:
+        return int(text)
+    number = integer(text) or 0
+    return number if number > 0 and (number <= _SMALL or number <= SEQUENCE_MAX) else 0
+
+
 def integer(text: bytes) -> int | None:
     """Parse a 64-bit integer in canonical decimal form; return None for anything else.
 
@@ -33,6 +46,8 @@ def integer(text: bytes) -> int | None:
     """
     size = len(text)
     if 0 < size <= _SHORT_BYTES_MAX and (size == 1 or text[0] != _ZERO):
+        if _IS_INTERPRETED and text.isdigit():
+            return int(text)
         value: i64 = 0
         for place in range(size):
             digit: i64 = text[place]

@@ -9,7 +9,7 @@ nothing may fail.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from balsadb.errors import InvariantError
@@ -32,14 +32,14 @@ from balsadb.kv.state.shared import SharedState
 from balsadb.kv.state.size_ledger import SizeLedger
 from balsadb.kv.state.steps import EXPIRY_WORK, FIELD_WORK
 from balsadb.kv.state.user import AccountView
-from balsadb.kv.store.cell import Cell
+from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX, RecordSpace
-from balsadb.kv.store.databases import DATABASES
+from balsadb.kv.store.databases import DATABASES, Databases
 from balsadb.kv.store.edited_string import EditedString
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.headers import header_of
 from balsadb.kv.store.interface import Records
-from balsadb.kv.store.key_encoding import needs_no_escape, pages_of
+from balsadb.kv.store.key_encoding import needs_no_escape, pages_of, quoted
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import STREAM, UNKNOWN, Collection, Leaf, Node, Page, Value, empty_leaf
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, StringRecord, deadline_of
@@ -66,9 +66,18 @@ def noted(value: Value) -> object:
     return value.kind, value.count
 
 
-def _is_counted(cell: Cell | None) -> bool:
-    """Tell whether overwriting a record with a string changes a count of its database."""
-    return cell is not None and (cell.deadline_ms != 0 or isinstance(cell.value, Collection))
+def _count_string(databases: Databases, database: int, store: CachedStore, name: bytes) -> bool:
+    """Count a key that is about to be set to a string without a TTL.
+
+    Return False, and count nothing, if the write changes more than the database's number of keys.
+    """
+    if databases.counts_bytes:
+        return False
+    cell = store.peek(name)
+    if cell is None:
+        databases.count_keys(database, 1)
+        return True
+    return cell.deadline_ms == 0 and not isinstance(cell.value, Collection)
 
 
 class Keyspace(RecordSpace):
@@ -307,42 +316,23 @@ class Keyspace(RecordSpace):
             return OVER_BUDGET
         self.spent = spent
         direct = self._direct
-        if (
-            direct is not None
-            and (not key or key[0] != 0xFF)  # `needs_no_escape`, inlined
-            # Of the database's counts, the fast path updates only that of the keys with a TTL.
-            and (
-                self._plain
-                or not (self._prefix or self.databases.counts_bytes or _is_counted(direct.peek(key)))
-            )
-        ):
-            observed = self.observed
-            if observed.every or observed.awaited:
-                observed.note(key, self.position)
-            if self._has_ttls and self._plain and direct.ends_ttl(key):
-                self.count_volatile(key, -1)
-            direct.write(key, value, self.index, self.position, 0)
-            self.checksum_input.append(
-                (self.database, key, value if size <= _NOTED_BYTES_MAX else noted(value), 0)
-            )
-        else:
-            self.put(self.name(key), value, 0)
-        return None
-
-    def write_all(self, values: Mapping[bytes, bytes]) -> ErrorReply | None:
-        """Set several keys atomically; return the error reply if that fails."""
-        spent = self.spent
-        for key, value in values.items():
-            if len(key) > KEY_BYTES_MAX:
-                return KEY_TOO_LONG
-            if len(value) > self.limits.value_bytes:
-                return VALUE_TOO_LONG
-            spent += len(key) + len(value)
-        if spent > self.spent_max:
-            return OVER_BUDGET
-        self.spent = spent
-        for key, value in values.items():
-            self.put(self.name(key), value, 0)
+        # `name`, inlined
+        name = self._prefix + key if self.generation else key if key and key[0] != 0xFF else quoted(key)
+        if direct is None or not (self._plain or _count_string(self.databases, self.database, direct, name)):
+            self.put(name, value, 0)
+            return None
+        observed = self.observed
+        if observed.every or observed.awaited:
+            observed.note(name, self.position)
+        if self._has_ttls and self._plain and direct.ends_ttl(name):
+            self.count_volatile(name, -1)
+        direct.write(name, value, self.index, self.position, 0)
+        self.checksum_input.append(
+            (self.database, key, value if size <= _NOTED_BYTES_MAX else noted(value), 0)
+        )
+        # The running checksum depends on where its input is folded: here, only for a key with a prefix.
+        if name is not key and len(self.checksum_input) >= CHECKSUM_ITEMS_MAX:
+            self.fold_checksum_input()
         return None
 
     def put(self, name: bytes, value: Value, deadline_ms: int) -> None:
@@ -378,7 +368,7 @@ class Keyspace(RecordSpace):
         """Update all that depends on a key: counts, sizes, indexes, blocked clients, tracking, change feed.
 
         None stands for a key that does not exist. If `old` is `new`, the command is about to change that
-        collection in place. Only the blind write in `write` bypasses this, where nothing needs the old value.
+        collection in place. Only `write` bypasses this, where nothing needs the old value.
         """
         databases = self.databases
         if databases.counts_bytes:

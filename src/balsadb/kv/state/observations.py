@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias
 
 from balsadb.kv.protocol.batch import ONCE, RUN_AS
 from balsadb.kv.protocol.reply import Publication
-from balsadb.kv.protocol.wrappers import inner_name
+from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS, inner_name
 from balsadb.kv.state.faults import Fault
 
 UNOWNED: Final = -1
@@ -110,15 +110,20 @@ class Stopwatch:
         return self._totals
 
     def lap(self, argv: list[bytes]) -> None:
-        """Time the command that has just run, and restart the clock for the next one.
-
-        Hot loops inline this method to save the call.
-        """
-        before, self.last = self.last, self.clock()
-        if argv and argv[0] != self.name:
+        """Time the command that has just run, and restart the clock for the next one."""
+        before = self.last
+        self.last = now = self.clock()
+        # A ONCE around a command of the current run continues that run.
+        if (
+            argv
+            and argv[0] != self.name
+            and not (
+                argv[0] == _ONCE and len(argv) > HEADER_ARGUMENTS and argv[HEADER_ARGUMENTS] == self._counted
+            )
+        ):
             self.switch(argv, before)
-        if self.last - before >= self.limit_ns:
-            self.note(argv, self.last - before)
+        if now - before >= self.limit_ns:
+            self.note(argv, now - before)
 
     def take(self, other: Stopwatch) -> None:
         """Add what another stopwatch has timed."""

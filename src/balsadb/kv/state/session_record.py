@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from balsadb.kv.protocol.batch import decode_batch
+from balsadb.kv.protocol.errors import REPLY_NOT_KEPT, SEQUENCE_REUSED
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.wrappers import unwrap_once
 from balsadb.util.compiled import mypyc_attr
@@ -77,18 +78,25 @@ class CommandRecord:
     """A session's record of one executed command: the checksum of its arguments, and its reply.
 
     Until the checksum is computed, the record points to the command in its log entry's payload instead.
-    After the command has run, only that pointer, the checksum and the flag `wanted` change.
+    Only that pointer, the checksum and the flag `wanted` change.
     """
 
     __slots__ = ("_checksum", "_position", "_source", "reply", "size", "wanted")
 
-    def __init__(self, checksum: bytes, source: Source | None = None, position: i64 = 0) -> None:
+    def __init__(
+        self,
+        checksum: bytes,
+        reply: Reply | NotKept,
+        size: int,
+        source: Source | None = None,
+        position: i64 = 0,
+    ) -> None:
         self._checksum = checksum
         """Checksum of the command's arguments; empty while they can still be decoded from `_source`."""
         self._source = source
         self._position = position
-        self.reply: Reply | NotKept = None
-        self.size = 0
+        self.reply = reply
+        self.size = size
         """Bytes charged to the session for this record, including the reply."""
         self.wanted = True
         """False once the session has dropped this record."""
@@ -104,6 +112,14 @@ class CommandRecord:
     def has_source(self) -> bool:
         """Whether the record still points into its log entry, as its checksum is not computed yet."""
         return self._source is not None
+
+    def repeat(self, checksum: bytes) -> Reply:
+        """Return the reply for a later command with the same sequence number, given its checksum."""
+        self.release_payload()  # so the recorded command is hashed once, however often it is retried
+        if checksum != self._checksum:
+            return SEQUENCE_REUSED
+        reply = self.reply
+        return REPLY_NOT_KEPT if isinstance(reply, NotKept) else reply
 
     def release_payload(self) -> None:
         """Compute the command's checksum, and drop the reference to its log entry's payload."""
@@ -157,20 +173,14 @@ class RecentRecords:
             if note.wanted:
                 note.release_payload()
 
-    def note(self, position: i64) -> CommandRecord:
-        """Return a new command record for the ONCE at a position of the current entry."""
-        return CommandRecord(b"", self._source, position)
+    def note(self, position: i64, reply: Reply | NotKept, size: int) -> CommandRecord:
+        """Return a record for the ONCE that has run at a position of the current entry.
 
-    def ran(self, note: CommandRecord) -> None:
-        """Register the record of a command that has run, to compute its checksum later if needed.
-
-        That is done before its entry's payload is evicted. The record's `reply` and `size` must be set.
+        If its session still has the record when the entry's payload is evicted, it gets its checksum then.
         """
-        if (
-            note.size > HELD_REPLY_BYTES_MAX
-            or len(self._notes) >= ENTRY_NOTES_MAX
-            or not self._source.payload
-        ):
+        note = CommandRecord(b"", reply, size, self._source, position)
+        if size > HELD_REPLY_BYTES_MAX or len(self._notes) >= ENTRY_NOTES_MAX or not self._source.payload:
             note.release_payload()
-        elif note.has_source:
+        else:
             self._notes.append(note)
+        return note

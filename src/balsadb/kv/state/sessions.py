@@ -31,10 +31,8 @@ import msgspec
 
 from balsadb.errors import LocalFault
 from balsadb.kv.protocol.errors import (
-    REPLY_NOT_KEPT,
     SEQUENCE_BELOW,
     SEQUENCE_BEYOND,
-    SEQUENCE_REUSED,
     SESSION_EXPIRED,
     SESSION_LIVES,
     SESSION_OF_ANOTHER,
@@ -67,6 +65,7 @@ TTL_STEPS: Final = 16
 """Session TTLs are rounded up to one of this many values between one power of two and the next."""
 _OK_BYTES: Final = reply_bytes(OK)
 """The size of the reply OK, precomputed because almost all stored replies are OK."""
+_OK: Final = OK  # a module-level alias: mypyc looks up an imported name on every use
 _NEVER: Final = 2**63
 _NEW: Final = 0
 """The initial `Session.epoch`. A session is modified in place only if its epoch is the number of the next
@@ -177,7 +176,11 @@ class Sessions:
         self._queues: dict[int, OrderedDict[bytes, Session]] = {}
         """For each TTL, its sessions in the order of their last activity."""
         self._latest: Session | None = None
-        """The most recently active session, which is already at the end of its queue."""
+        """The session that the current entry has renewed last. It is alive, at the end of its queue, and in
+        no checkpoint."""
+        self.ack_word = b""
+        self.ack = 0
+        """The `ack` argument of the latest ONCE, and its value, which a pipeline's commands share."""
         self._quiet_until_ms = _NEVER
         """Lower bound of the next session expiry. Activity and new terms only postpone expiry."""
         self.bytes = 0
@@ -198,12 +201,13 @@ class Sessions:
     def clock(self, now_ms: int, new_term: bool) -> None:
         """Set log time for the entry being applied. `new_term` says that it is the first of its term."""
         self._now_ms = now_ms
+        self._latest = None
         if new_term:
             self.term_ms = now_ms
 
     def _end_ms(self, session: Session) -> int:
         # A session's TTL restarts at the first entry of each Raft term (rule S6).
-        return max(session.heard_ms, self.term_ms) + session.ttl_ms
+        return (session.heard_ms if session.heard_ms > self.term_ms else self.term_ms) + session.ttl_ms
 
     def next_deadline_ms(self) -> int | None:
         """Return when the next session expires if it stays idle; None if there are no sessions."""
@@ -326,32 +330,36 @@ class Sessions:
         return id in self._by_id and self.awaits(id, sequence) is None
 
     def attempt(
-        self, id: bytes, sequence: int, ack: int, note: CommandRecord, revision: _Revision, keeps_all: bool
-    ) -> tuple[Session | None, Reply]:
-        """Return (session, None) if a ONCE should run now, or else (None, the reply to send) (rule S2).
+        self, id: bytes, sequence: int, ack: int, revision: _Revision, keeps_all: bool
+    ) -> Session | CommandRecord | ErrorReply:
+        """Return the session if a ONCE should run now, its record if it has run, or else an error (rule S2).
 
         After the command has run, `keep` must be called before anything else runs. `keeps_all` is True from
         feature level 4 on.
         """
-        session = self._living(id)
-        if session is None:
-            return None, SESSION_EXPIRED
-        session = self._touch(session, revision)
+        session = self._latest
+        if session is not None and session.id == id and session.owner == self.caller:
+            session.heard = revision
+        else:
+            session = self._living(id)
+            if session is None:
+                return SESSION_EXPIRED
+            session = self._touch(session, revision)
         if ack > session.floor:
             self._raise_floor(session, ack)
         if sequence < session.floor:
-            return None, SEQUENCE_BELOW
-        if sequence >= session.floor + SESSION_WINDOW:
-            return None, SEQUENCE_BEYOND
+            return SEQUENCE_BELOW
+        if sequence - session.floor >= SESSION_WINDOW:
+            return SEQUENCE_BEYOND
         noted = session.done.get(sequence)
         if noted is not None:
-            # Replace the recorded command by its checksum, so that it is hashed only once, even if it is
-            # retried thousands of times.
-            noted.release_payload()
-            if noted.checksum != note.checksum:
-                return None, SEQUENCE_REUSED
-            reply = noted.reply
-            return None, REPLY_NOT_KEPT if isinstance(reply, NotKept) else reply
+            return noted
+        if keeps_all and self.bytes * (_SESSION_SHARE + 1) < KEPT_BYTES_MAX:
+            return session  # all sessions together hold less than any one of them may
+        return self._refuse_growth(session, sequence, keeps_all) or session
+
+    def _refuse_growth(self, session: Session, sequence: int, keeps_all: bool) -> ErrorReply | None:
+        """Return the error reply if a session, its user or all sessions hold too much for another command."""
         if keeps_all:
             # The lowest number is exempt from the session's share: nothing above it can be acknowledged
             # until it has run.
@@ -359,37 +367,41 @@ class Sessions:
                 sequence > session.floor and session.bytes * _SESSION_SHARE > KEPT_BYTES_MAX - self.bytes
             )
             if is_greedy or self.bytes >= KEPT_BYTES_MAX:
-                return None, SESSIONS_TOO_LARGE
+                return SESSIONS_TOO_LARGE
         elif self.bytes >= SESSIONS_BYTES_MAX:
-            return None, SESSIONS_TOO_LARGE
+            return SESSIONS_TOO_LARGE
         own = self._shares.get(session.owner) if self.by_user else None
         # Below level 4, no session stores large replies above `REPLIES_BYTES_MAX`. To leave room for other
         # users' replies, a user's quota is then a share of that limit, not of `SESSIONS_BYTES_MAX`.
         limit = KEPT_BYTES_MAX if keeps_all else REPLIES_BYTES_MAX
         if own is not None and own.bytes and not _may_grow(own.bytes, self.bytes, limit):
-            return None, USER_SESSIONS_TOO_LARGE
-        return session, None
+            return USER_SESSIONS_TOO_LARGE
+        return None
 
     def keep(
-        self, session: Session, sequence: int, note: CommandRecord, reply: Reply, keeps_all: bool
+        self, session: Session, sequence: int, checksum: bytes, position: int, reply: Reply, keeps_all: bool
     ) -> int:
         """Record an executed command and its reply in its session; return the bytes charged.
 
-        Unless `keeps_all`, a large reply that does not fit is left out.
+        An empty `checksum` stands for that of the command at `position` in the current entry. Unless
+        `keeps_all`, a large reply that does not fit is left out.
         """
-        size = _OK_BYTES if reply is OK else reply_bytes(reply)
-        note.reply = reply
-        if size > SMALL_REPLY_BYTES and not keeps_all:
-            full = session.bytes + size > SESSION_BYTES_MAX or self.bytes + size > REPLIES_BYTES_MAX
-            if full:
-                note.reply, size = NOT_KEPT, 0
-        self.changed_bytes += SEQUENCE_BYTES + (min(size, SMALL_REPLY_BYTES) if keeps_all else size)
+        size = _OK_BYTES if reply is _OK else reply_bytes(reply)
+        kept: Reply | NotKept = reply
+        if size > SMALL_REPLY_BYTES:
+            if keeps_all:
+                self.changed_bytes -= size - SMALL_REPLY_BYTES
+            elif session.bytes + size > SESSION_BYTES_MAX or self.bytes + size > REPLIES_BYTES_MAX:
+                kept = NOT_KEPT
+                size = 0
         size += SEQUENCE_BYTES
-        note.size = size
+        note = CommandRecord(checksum, kept, size) if checksum else self.newest.note(position, kept, size)
         session.done[sequence] = note
-        self.newest.ran(note)
+        self.changed_bytes += size
         session.bytes += size
-        self._charge(session, size)
+        self.bytes += size  # `_charge`, inlined
+        if session.owner:
+            self._shares[session.owner].bytes += size
         return size
 
     # ------------------------------------------------------------------ inside
@@ -407,16 +419,16 @@ class Sessions:
             self._put(session)
             self._write(session)
         session.heard_ms, session.heard = self._now_ms, revision
-        if session is not self._latest:
-            self._queues[session.ttl_ms].move_to_end(session.id)
-            self._latest = session
+        self._queues[session.ttl_ms].move_to_end(session.id)
+        self._latest = session
         return session
 
     def _raise_floor(self, session: Session, floor: int) -> None:
         done = session.done
         if done:
             freed = 0
-            for sequence in range(session.floor, min(floor, session.floor + SESSION_WINDOW)):
+            end = session.floor + SESSION_WINDOW
+            for sequence in range(session.floor, floor if floor < end else end):
                 noted = done.pop(sequence, None)
                 if noted is not None:
                     freed += noted.size
@@ -444,6 +456,7 @@ class Sessions:
         self.changed_bytes += len(session.id) + SEQUENCE_BYTES + min(session.bytes, SESSION_BYTES_MAX)
 
     def _remove(self, session: Session) -> None:
+        self._latest = None
         del self._by_id[session.id], self._by_nonce[session.nonce]
         queue = self._queues[session.ttl_ms]
         del queue[session.id]
@@ -472,6 +485,7 @@ class Sessions:
         """
         changes, self._changes, self.changed_bytes = self._changes, {}, 0
         self._epoch += 1
+        self._latest = None
         return changes
 
     @classmethod
@@ -509,10 +523,10 @@ def decode_session(id: bytes, data: bytes) -> Session:
         session.heard_ms, session.heard = stored.heard_ms, (stored.heard_index, stored.heard_position)
         session.floor = stored.floor
         for sequence, checksum, *kept in stored.done:
-            note = session.done[sequence] = CommandRecord(checksum)
-            note.reply = decode_reply(kept[0]) if kept else NOT_KEPT
-            note.size = SEQUENCE_BYTES + (0 if isinstance(note.reply, NotKept) else reply_bytes(note.reply))
-            session.bytes += note.size
+            reply = decode_reply(kept[0]) if kept else NOT_KEPT
+            size = SEQUENCE_BYTES + (0 if isinstance(reply, NotKept) else reply_bytes(reply))
+            session.done[sequence] = CommandRecord(checksum, reply, size)
+            session.bytes += size
     except (msgspec.MsgspecError, TypeError, ValueError, IndexError) as error:
         raise LocalFault(f"the session {id!r} in the state can't be read: {error}") from error
     return session

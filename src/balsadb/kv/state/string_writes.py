@@ -1,7 +1,8 @@
-"""Writes that change an existing string, and what they charge to the write budget (rule S5)."""
+"""Writes of several strings or to an existing one, and what they charge to the write budget (rule S5)."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
 from balsadb.kv.protocol.errors import (
@@ -25,6 +26,23 @@ _EDITED_STRINGS: Final = 4
 """Editing a long string charges its whole length to the write budget. Outside transactions, that charge is
 capped at `Limits.entry_bytes` divided by this number. Otherwise one SETBIT on a huge string would exceed
 `entry_bytes`, and the log entry's remaining commands would have to be proposed again."""
+
+
+def write_all(space: Keyspace, values: Mapping[bytes, bytes]) -> ErrorReply | None:
+    """Set several keys atomically; return the error reply if that fails."""
+    spent = space.spent
+    for key, value in values.items():
+        if len(key) > KEY_BYTES_MAX:
+            return KEY_TOO_LONG
+        if len(value) > space.limits.value_bytes:
+            return VALUE_TOO_LONG
+        spent += len(key) + len(value)
+    if spent > space.spent_max:
+        return OVER_BUDGET
+    space.spent = spent
+    for key, value in values.items():
+        space.put(space.name(key), value, 0)
+    return None
 
 
 def update(space: Keyspace, key: bytes, value: bytes, former: Record | None) -> ErrorReply | None:
