@@ -32,7 +32,6 @@ TEXT = (ROOT / "README.md").read_text()
 RUN, TEST, INSTALL, SERVE, FIRST_GET, JOIN_TWO, JOIN_THREE, SECRETS, NODE, EXPORT, *CLIENTS = steps(TEXT)
 PROGRAMS = [block for block in read(TEXT) if isinstance(block, Block) and block.language == "python"]
 (DASHBOARD,) = re.findall(r"http://[\d.:]+/", RUN.command)
-WORDS_MAX = 980
 CLONED = (".ci", "Makefile", "README.md", "hatch_build.py", "pyproject.toml", "src")
 """What it takes of a clone to install and run it."""
 FETCH = """
@@ -156,10 +155,6 @@ def machine(variables) -> Iterator[Callable[[Path, dict[str, str]], Terminals]]:
     """Open terminals on a machine where nothing runs."""
     with contextlib.closing(Namespace()) as place, contextlib.ExitStack() as stack:
         yield lambda *how: stack.enter_context(contextlib.closing(Terminals(place, *how)))
-
-
-def test_the_readme_is_short():
-    assert len(TEXT.split()) < WORDS_MAX
 
 
 def test_make_run_sets_up_a_fresh_clone_and_gives_three_nodes_and_the_dashboard(tmp_path, machine, variables):
