@@ -34,9 +34,8 @@ def test_no_page_with_commands_for_a_server_is_left_out_of_the_guides_that_are_r
 
 def test_only_the_reference_forms_a_cluster_with_fixed_ids():
     pages = [*DOCS.glob("*.md"), DOCS.parent / "README.md"]
-    assert [page.name for page in pages if re.search(r"cluster[ =\"]+1=\w+[.\d]", page.read_text())] == [
-        "bootstrap.md"
-    ]
+    found = {page.name for page in pages if re.search(r"cluster[ =\"]+1=\w+[.\d]", page.read_text())}
+    assert found == {"bootstrap.md", "embedding.md"}  # a node inside a program has no other way
 
 
 def test_a_page_is_read_as_it_is_meant():

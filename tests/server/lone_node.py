@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import gc
 from collections.abc import AsyncIterator
 
 import msgspec
@@ -40,7 +39,6 @@ async def lone_node(path, **settings) -> AsyncIterator[Node]:
             while node.unready() is not None:  # noqa: ASYNC110
                 await asyncio.sleep(0.005)
         yield node
-    gc.unfreeze()  # a process of its own keeps what a start has made; this one goes on
 
 
 async def redis(node: Node, *commands: bytes) -> list[bytes]:

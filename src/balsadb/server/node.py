@@ -32,7 +32,7 @@ from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.settings import Settings
 from balsadb.server.clients.net.listener import Listener
 from balsadb.server.clients.net.registry import ClientRegistry
-from balsadb.server.config import ServeConfig
+from balsadb.server.config import ServeConfig, complete_config
 from balsadb.server.http.port import HTTP_CONNECTIONS_MAX, HttpPort
 from balsadb.server.peers import entering, joining
 from balsadb.server.peers.addresses import AddressBook
@@ -49,7 +49,12 @@ from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.disk_guard import DiskGuard
 from balsadb.server.runtime.driver import Driver
-from balsadb.server.runtime.memory import freeze_long_work, leaves_garbage, tune_garbage_collector
+from balsadb.server.runtime.memory import (
+    freeze_long_work,
+    leaves_garbage,
+    owns_process,
+    tune_garbage_collector,
+)
 from balsadb.server.runtime.process_memory import ProcessMemory
 from balsadb.server.runtime.ticker import TICK_SECONDS
 from balsadb.server.sharding import Sharding
@@ -75,6 +80,7 @@ class Node:
     """One BalsaDB server inside the running event loop."""
 
     def __init__(self, config: ServeConfig) -> None:
+        config = complete_config(config)
         self.config = config
         self.settings = Settings()
         """The Redis settings that have no effect here and are stored only for CONFIG GET."""
@@ -147,7 +153,8 @@ class Node:
         if found is not None:
             entering.ask_in(stack, self.replica, found, config, self._calls.introduce, ports)
         _tell_start(self, data.directory.meta.cluster_id)
-        tune_garbage_collector(fully=leaves_garbage(loop))
+        if owns_process.is_set():
+            tune_garbage_collector(fully=leaves_garbage(loop))
 
     def _make_driver(self, stack: contextlib.AsyncExitStack) -> None:
         """Create the checkpoint writer and the driver, which runs the replica and writes its log."""

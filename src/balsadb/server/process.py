@@ -15,6 +15,7 @@ from balsadb.server.config import AUTO, ServeConfig
 from balsadb.server.node import Node
 from balsadb.server.peers import names
 from balsadb.server.peers.joining import RemovedError
+from balsadb.server.runtime.memory import owns_process
 from balsadb.server.runtime.watchdog import Watchdog
 from balsadb.server.telemetry import systemd
 from balsadb.server.telemetry.event_log import event_log, forward_logging
@@ -134,5 +135,6 @@ def run(config: ServeConfig) -> None:
         runner = asyncio.Runner(loop_factory=uvloop.new_event_loop)
     except ImportError:  # uvloop is not available on every platform
         runner = asyncio.Runner()
+    owns_process.set()
     with runner:
         runner.run(_serve(config, Watchdog(config.watchdog_ms / 1000)))

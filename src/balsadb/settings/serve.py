@@ -89,7 +89,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
             parse_host_port,
             example="HOST:8001",
         ),
-    ]
+    ] = ""
     http_listen: Annotated[
         str | None,
         Setting(
@@ -133,7 +133,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
             "What clients are told as this node's address.  [default: --name, or --listen]",
             parse_host_port,
         ),
-    ]
+    ] = ""
     election_timeout_ms: Annotated[
         int, number("MS", "Leader silence before an election.  [default: {}]", *TIMEOUT_MS)
     ] = 500

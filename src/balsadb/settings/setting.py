@@ -29,6 +29,8 @@ class Setting(NamedTuple):
     """The value to suggest when the setting is missing; by default `metavar`."""
     field: str = ""
     """Set by `settings_of`."""
+    is_text: bool = False
+    """Whether the field holds a string. Set by `settings_of`."""
     variable_suffix: str = ""
     """Needed if another command reads a variable with the setting's name."""
 
@@ -55,7 +57,12 @@ def settings_of(config: type[msgspec.Struct]) -> dict[str, Setting]:
     for field in msgspec.structs.fields(config):
         if not get_args(field.type):
             continue
-        _, setting = get_args(field.type)
-        name, help = setting.name or field.name, setting.help.format(field.default)
-        found[name.replace("_", "-")] = setting._replace(name=name, help=help, field=field.name)
+        kind, setting = get_args(field.type)
+        name = setting.name or field.name
+        found[name.replace("_", "-")] = setting._replace(
+            name=name,
+            help=setting.help.format(field.default),
+            field=field.name,
+            is_text=kind in (str, str | None),
+        )
     return found

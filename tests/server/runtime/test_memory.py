@@ -9,7 +9,7 @@ import weakref
 import pytest
 import uvloop
 
-from balsadb.server.runtime.memory import NEVER, cgroup_limit, freeze_long_work
+from balsadb.server.runtime.memory import NEVER, cgroup_limit, freeze_long_work, owns_process
 from server.lone_node import lone_node, redis
 
 CLIENTS = 50
@@ -18,6 +18,16 @@ QUESTIONS = {
     "http_listen": b"GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n",
     "peer_listen": b"?",
 }
+
+
+@pytest.fixture(autouse=True)
+def as_in_a_server():
+    thresholds = gc.get_threshold()
+    owns_process.set()
+    yield
+    owns_process.clear()
+    gc.unfreeze()
+    gc.set_threshold(*thresholds)
 
 
 @pytest.mark.slow

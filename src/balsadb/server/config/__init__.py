@@ -4,6 +4,7 @@ Flags override `BALSADB_*` environment variables, which override a TOML file. Th
 `make_config` turns them into a `ServeConfig` or raises UsageError.
 """
 
+from balsadb.server.config.embedded import complete_config
 from balsadb.server.config.file import read_config_file
 from balsadb.server.config.making import Identity, make_config, make_identity
 from balsadb.settings.serve import SETTINGS, ServeConfig
@@ -14,6 +15,7 @@ __all__ = [
     "SETTINGS",
     "Identity",
     "ServeConfig",
+    "complete_config",
     "format_members",
     "make_config",
     "make_identity",

@@ -22,7 +22,7 @@ def make_config(settings: Mapping[str, object]) -> ServeConfig:
     """Build and check a configuration from settings by name. A `None` means "not given"."""
     given = {name: value for name, value in settings.items() if value is not None}
     if "certs" in given:
-        given = _from_certs(_parse(given, "certs")) | given
+        given = settings_from_certs(_parse(given, "certs")) | given
     if "shard" in given:
         given, identity = _from_shard(given)
     elif "name" in given or "peers" in given:
@@ -54,7 +54,7 @@ def _parse(given: Mapping[str, object], name: str) -> Any:
     return _BY_NAME[name].parse(given[name], name)
 
 
-def _from_certs(directory: str) -> dict[str, object]:
+def settings_from_certs(directory: str) -> dict[str, object]:
     """Return the settings that a directory of `balsadb certs` stands for."""
     files = find_files(directory, *(setting for setting in FILES if setting != "password_file"))
     return {**files, "tls_client_cert": "optional" if "password_file" in files else "yes"}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import gc
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
@@ -35,6 +36,10 @@ BASE_BYTES: Final = 256 * 1024 * 1024
 _UNLIMITED: Final = 1 << 62
 """cgroup v1 shows the lack of a limit as a number above this."""
 _NO_LIMIT: Final = (FileNotFoundError, NotADirectoryError, PermissionError, ValueError)
+
+owns_process: Final = threading.Event()
+"""Set by `balsadb serve`. A node inside another program must not freeze that program's objects or turn off
+its full collections, since the program's reference cycles would leak."""
 
 
 def cgroup_limit(root: Path = Path("/")) -> int:
@@ -70,11 +75,11 @@ def _malloc_trim() -> Callable[[int], int] | None:
 
 
 def leaves_garbage(loop: asyncio.AbstractEventLoop) -> bool:
-    """Tell whether this event loop leaves reference cycles behind when a connection closes.
+    """Tell whether this process creates reference cycles, and so needs full garbage collections.
 
-    asyncio's own loop does, so it needs full garbage collections. uvloop does not.
+    asyncio's own loop leaves them behind when a connection closes. uvloop does not.
     """
-    return not type(loop).__module__.startswith("uvloop")
+    return not owns_process.is_set() or not type(loop).__module__.startswith("uvloop")
 
 
 def tune_garbage_collector(*, fully: bool) -> None:
