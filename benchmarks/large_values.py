@@ -220,7 +220,7 @@ class Phases:
 
     def expire(self) -> None:
         """Give all keys the same expiry time, and wait until they are gone."""
-        moment = time.time() + 2 * self._write_seconds  # setting an expiry time rewrites the value
+        moment = time.time() + 2 * self._write_seconds  # after the last PEXPIREAT
         for keys in self._groups():
             replies = self.ask(*((b"PEXPIREAT", key, int(moment * 1000)) for key in keys))
             expect("PEXPIREAT", replies, [1] * len(keys))

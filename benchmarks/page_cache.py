@@ -24,7 +24,7 @@ from typing import Any
 import hiredis
 
 from balsadb.testing import LocalCluster
-from harness import BenchError, Machine, cpu_seconds, pack_command, run_main, say, split_address
+from harness import BenchError, Machine, cpu_seconds, pack_command, run_main, run_output, say, split_address
 from page import PAGE, written
 
 VALUE_BYTES = 50_000
@@ -162,7 +162,8 @@ def main() -> None:
     parser.add_argument("--write", action="store_true", help="write the table into docs/performance.md")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name:
-        print(*Machine.inspect(Path(name)).lines(), f"server: {options.server}", sep="\n")
+        facts = [line for line in Machine.inspect(Path(name)).lines() if not line.startswith("BalsaDB")]
+        print(*facts, run_output([str(options.server), "--version"], PATIENCE_SECONDS), sep="\n")
         with (
             LocalCluster(1, directory=name, command=[str(options.server), "serve"]) as cluster,
             socket.create_connection(split_address(cluster.servers[0]), PATIENCE_SECONDS) as connection,

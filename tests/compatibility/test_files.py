@@ -6,6 +6,7 @@ import asyncio
 import re
 import shutil
 import tarfile
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -151,6 +152,15 @@ def test_a_state_with_patches_is_among_them(tmp_path):
         assert any(is_patch(stored_name(key)) for key, _ in state.items())
     finally:
         state.close()
+
+
+def test_large_values_are_apart_from_their_keys_in_a_state_and_after_a_restore(tmp_path):
+    fixture = HERE / "level-6"
+    restore(OsFiles(), str(fixture / "backup.balsa"), str(tmp_path / "restored"), 1, "1=host:1", [1])
+    for data in unpack(fixture, tmp_path), tmp_path / "restored":
+        with closing(Rdict(str(next(data.rglob("*.sst")).parent), Options(raw_mode=True))) as state:
+            assert state[b"cdlarge string"] == b"0123456789" * 500
+            assert len(state[b"dlarge hash"]) < 100
 
 
 @pytest.mark.parametrize(("name", "level", "version"), [("v0.4.0", 4, 7), ("v0.5.0", 5, 8)])

@@ -13,6 +13,7 @@ from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
 from balsadb.kv.store.key_encoding import NAMED
+from balsadb.kv.store.merge import merged_last_key
 from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
 from balsadb.kv.store.records import Record, deadline_of
 
@@ -170,7 +171,7 @@ class DeltaModel(RuleBasedStateMachine):
 
     @rule()
     def ask_for_the_last_key(self) -> None:
-        last = self.store.last_key(NAMED)
+        last = merged_last_key(self.store.buffer, self.store.base, NAMED)
         assert not self.model or (last is not None and last >= max(self.model))
 
     @rule(keys=st.lists(KEYS, unique=True, max_size=4))

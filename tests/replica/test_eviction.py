@@ -307,7 +307,9 @@ def uncache(rig):
         pass
     assert store.table.count <= len(store.cache._reading.cells)
     get, get_many = rig.base.get, rig.base.get_many
-    rig.base.get = lambda key: reads.append(key) or get(key)
+    rig.base.get = lambda key, *how: reads.append(key) or get(key, *how)
+    get_shallow = rig.base.get_shallow
+    rig.base.get_shallow = lambda keys: reads.extend(keys) or get_shallow(keys)
     rig.base.get_many = lambda keys: reads.extend(keys) or get_many(keys)
     return reads
 

@@ -79,7 +79,7 @@ def in_little_memory(rig: Rig, *, prefetched: bool = True) -> Iterator[None]:
     """Check that little is held meanwhile, and that no command had to read from the disk by itself."""
     looks: list[bytes] = []
     get = rig.base.get
-    rig.base.get = lambda key: looks.append(key) or get(key)
+    rig.base.get = lambda key, is_whole: looks.append(key) or get(key, is_whole)
     tracemalloc.start()
     try:
         yield
@@ -120,6 +120,16 @@ def test_a_script_removes_all():
         assert write(rig, [b"EVAL", script, b"%d" % len(KEYS), *KEYS]) == [len(KEYS)]
 
 
+@pytest.mark.parametrize(("call", "loaded"), [(b"'EXPIRE', key, 100", 0), (b"'GET', key", 3)])
+def test_a_large_value_is_prefetched_for_a_script_that_reads_it(call, loaded):
+    rig = on_disk(b"SET", VALUE)
+    script = b"for _, key in ipairs(KEYS) do redis.call(%b) end" % call
+    write(rig, [b"EVAL", script, b"0"])
+    with in_little_memory(rig):
+        assert write(rig, [b"EVAL", script, b"3", *KEYS[:3]]) == [None]
+    assert sum(map(rig.machine.store.is_resident, KEYS)) == loaded
+
+
 def test_all_are_removed_while_clients_hear_of_it():
     rig = on_disk(b"SET", VALUE, events=b"Eg")
     with in_little_memory(rig):
@@ -144,6 +154,8 @@ def test_all_expire_at_once():
         ([b"PEXPIRETIME"], -1),
         ([b"TYPE"], Status(b"string")),
         ([b"STRLEN"], len(VALUE)),
+        ([b"EXPIRE", b"100"], 1),
+        ([b"PERSIST"], 0),
         ([b"DEL"], 1),
         ([b"SETNX", b"new"], 0),
         ([b"SETEX", b"100", b"new"], OK),

@@ -200,7 +200,9 @@ def test_what_is_due_is_read_from_the_disk_before_the_entry_that_removes_it_runs
     rig.tick(2)
     looks: list[bytes] = []
     monkeypatch.setattr(rig.base, "get_many", lambda keys: [MemoryBackend.get(rig.base, key) for key in keys])
-    monkeypatch.setattr(rig.base, "get", lambda key: looks.append(key) or MemoryBackend.get(rig.base, key))
+    monkeypatch.setattr(
+        rig.base, "get", lambda key, *how: looks.append(key) or MemoryBackend.get(rig.base, key, *how)
+    )
     for _ in range(20):
         settle(rig)
         rig.tick()  # an entry removes three keys, and the next one follows

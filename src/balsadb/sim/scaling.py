@@ -14,11 +14,15 @@ from balsadb.replica.limits import ReplicaOptions
 def draw_limits(rng: random.Random) -> Limits:
     """Return tiny limits on an entry's bytes and work, and on a step of background work (rule S5).
 
-    Entries then often end early, and their origin must propose the remaining commands again.
+    Entries then often end early, and their origin must propose the remaining commands again. Most values
+    count as large, and are stored apart from their keys.
     """
     entry_bytes = rng.choice((15, 60, 400))
     work = rng.choice((1, 1_000))
-    return Limits(entry_bytes=entry_bytes, entry_work=work, measured_keys=2, step_work=work)
+    inline = rng.choice((0, 6, 40))
+    return Limits(
+        entry_bytes=entry_bytes, entry_work=work, measured_keys=2, step_work=work, inline_bytes=inline
+    )
 
 
 def scale_options(options: ReplicaOptions, rng: random.Random, is_bulk: bool) -> ReplicaOptions:

@@ -39,7 +39,7 @@ from balsadb.storage.state.reading import KEYS_AT_ONCE
 from cycles import no_cycles
 from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
 
-LIMITS = dataclasses.replace(LEGACY, measured_keys=3, segment_texts=5, tail_texts=2)
+LIMITS = dataclasses.replace(LEGACY, measured_keys=3, segment_texts=5, tail_texts=2, inline_bytes=24)
 """The current limits allow inputs that take seconds."""
 CACHE_BYTES = 2_000
 PREFETCH_BYTES = 50_000

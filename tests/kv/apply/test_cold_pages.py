@@ -73,7 +73,7 @@ def test_after_some_rounds_nothing_is_read_while_the_command_runs(base, command)
     assert rounds >= 3
     read: list[bytes] = []
     get = machine.store.base.get
-    machine.store.base.get = lambda name: (read.append(name), get(name))[1]
+    machine.store.base.get = lambda name, *how: (read.append(name), get(name, *how))[1]
     machine.apply_commands(2, 1, 2, encode_batch(1, 1, 2, [argv]))
     assert read == []
 

@@ -102,9 +102,9 @@ def test_a_collection_of_before_the_upgrade_is_counted_once_it_has_been_small():
 class CountingBase(MemoryBackend):
     reads = 0
 
-    def get(self, key):
+    def get(self, key, is_whole=True):
         self.reads += 1
-        return super().get(key)
+        return super().get(key, is_whole)
 
 
 @pytest.mark.patches

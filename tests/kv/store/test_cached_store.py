@@ -21,9 +21,9 @@ class Watched(MemoryBackend):
         super().__init__()
         self.looks: list[bytes] = []
 
-    def get(self, key, /):
+    def get(self, key, is_whole=True, /):
         self.looks.append(key)
-        return super().get(key)
+        return super().get(key, is_whole)
 
     def get_deadlines(self, keys):
         self.looks += keys

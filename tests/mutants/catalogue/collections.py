@@ -13,7 +13,7 @@ COLLECTIONS = (
         "a copy shares its items with the original until a restart",
         "S4",
         100,
-        ("kv.state.keyspace:Keyspace.replace", "value = value.copy()", "pass"),
+        ("kv.state.keyspace:Keyspace.replace", "value.copy()", "value"),
     ),
     mutant(
         "databases are not part of a checkpoint",

@@ -42,7 +42,7 @@ MACHINE = (
         "a write changes a cell that a read view shares",
         "R6",
         10,
-        ("kv.store.cached_store:CachedStore._preserve", "changes[key] = copy", "pass"),
+        ("kv.store.cached_store:_preserve", "changes[key] = copy", "pass"),
         focus=LONG_READS,
     ),
     scripted(

@@ -1,6 +1,6 @@
 """Checkpoints, log compaction and snapshot installation (rules C1-C5, P4, R5, W5)."""
 
-from mutants.catalogue.mutant import mutant, scripted
+from mutants.catalogue.mutant import fuzzed, mutant, scripted
 
 CHECKPOINTS = {"small_checkpoints": True, "nodes": 3, "crashes": 60.0}
 """Frequent checkpoints, and restarts from them."""
@@ -35,7 +35,7 @@ SNAPSHOTS = (
         "removed keys stay on disk",
         "C1",
         60,
-        ("kv.store.checkpoint:Checkpoint.build", "batch.remove(key)", "pass"),
+        ("kv.store.checkpoint:Checkpoint._build_records", "batch.remove(key)", "pass"),
         focus=CHECKPOINTS,
     ),
     mutant(
@@ -150,5 +150,23 @@ SNAPSHOTS = (
         "P6",
         "replica/test_prefetch.py",
         ("replica.reads.runner:ReadRunner._answer_due", "request = due.popleft()", "request = due.pop()"),
+    ),
+    fuzzed(
+        "a large value outlives its key",
+        "C1",
+        20,
+        ("kv.store.cached_store:CachedStore.remove", "self.buffer.large.replaced.add(key)", "pass"),
+    ),
+    fuzzed(
+        "the large values of a flushed database stay on disk",
+        "C1",
+        40,
+        ("kv.store.checkpoint:Checkpoint.build", "separates and not is_of_pages(names)", "False"),
+    ),
+    fuzzed(
+        "a large value comes back from the disk with its old expiry time",
+        "S4",
+        40,
+        ("kv.store.read_cache:ReadCache.add", "record = with_value(stub.stored(), record[VALUE])", "pass"),
     ),
 )

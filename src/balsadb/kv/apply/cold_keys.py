@@ -42,7 +42,10 @@ from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.expiry_index import split_expiry_entry
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import Collection
+from balsadb.kv.store.record_table import MISSING
+from balsadb.kv.store.stubs import is_stub
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.kv.types.hashes import is_stub_with_deadlines
 
 Needs: TypeAlias = dict[bytes, Need]
 """For each storage key to prefetch, whether its value or only its header is needed; in the order of use."""
@@ -56,6 +59,7 @@ READ_DRY_RUN_UNITS: Final = 256
 READ_KEYS_MAX: Final = 2_048
 """The lower limits for a read, which can load the rest on a read view without holding others up (rule R6)."""
 _HEADER: Final = Need.HEADER
+_SHALLOW: Final = Need.SHALLOW
 _VALUE: Final = Need.VALUE
 
 
@@ -226,13 +230,22 @@ def _cold_names_of(
         return _cold_due_names(space, space.log_time_ms, steps * _keys_per_step(space)), _HEADER
     names = [space.name(key) for key in islice(_keys(argv, is_plain), keys_max)]
     space.meter.units += len(names)
-    need = _need(argv) if names else _HEADER
+    return _missing(space, names, argv, _need(argv) if names else _HEADER)
+
+
+def _missing(space: Keyspace, names: list[bytes], argv: list[bytes], need: Need) -> tuple[list[bytes], Need]:
+    """Return what to load next for a command: its keys' records, then large values, then pages."""
+    store = space.store
     if need is _VALUE:
         missing = [name for name in names if not store.is_resident(name)]
+    elif need is _SHALLOW:
+        missing = [name for name in names if store.cache.shallow(name) is MISSING]
     else:
         missing = [name for name in names if not store.has_header(name)]
     if not missing and need is not _HEADER:
-        missing, need = _missing_pages(space, names, argv), _VALUE
+        if need is not _VALUE:
+            missing = _missing_values(space, names, argv, need)
+        return missing or _missing_pages(space, names, argv), _VALUE
     return missing, need
 
 
@@ -241,6 +254,23 @@ def _is_simple_set(argv: list[bytes]) -> bool:
     if len(argv) == HEADER_ARGUMENTS + 3:
         return argv[0] == b"ONCE" and argv[HEADER_ARGUMENTS] == b"SET"
     return len(argv) == 3 and argv[0] == b"SET"
+
+
+def _missing_values(space: Keyspace, names: list[bytes], argv: list[bytes], need: Need) -> list[bytes]:
+    """Return the keys whose stubs are not enough for a command, given that their headers are cached."""
+    store = space.store
+    stubs: list[bytes] = []
+    for name in names:
+        cell = None if store.is_resident(name) else store.cache.header(name)
+        if cell is not None and (is_stub_with_deadlines if need is _SHALLOW else is_stub)(cell.value):
+            stubs.append(name)
+    if not stubs or need is _SHALLOW:
+        return stubs
+    first = _first_missing(space, unwrap_once(argv))
+    if first is None:
+        return []
+    # A script that reads one large value probably reads those of its next keys too.
+    return stubs[stubs.index(first) :] if first in stubs else [first]
 
 
 def _missing_pages(space: Keyspace, names: list[bytes], argv: list[bytes]) -> list[bytes]:
@@ -285,6 +315,11 @@ class _Resident(OverlayStore):
         if not self._store.is_resident(key):
             raise _Missing(key)
         return super()._behind(key)
+
+    def _shallow_behind(self, key: bytes) -> Cell | None:
+        if self._store.cache.shallow(key) is MISSING:
+            raise _Missing(key)
+        return super()._shallow_behind(key)
 
     def _peek_behind(self, key: bytes) -> Cell | None:
         if not self._store.has_header(key):

@@ -15,7 +15,7 @@ from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
 from balsadb.kv.store.key_encoding import generation_of
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE, Record, deadline_of
-from balsadb.kv.types.hashes import Hash, has_deadlines
+from balsadb.kv.types.hashes import Hash, has_deadlines, is_stub_with_deadlines
 
 
 def expire_backlog(space: Keyspace, step: Step) -> None:
@@ -107,7 +107,9 @@ class ExpiringKeys:
         return False
 
     def _look_at_fields(self, name: bytes, now_ms: int, step: Step) -> None:
-        value = self._store.value(name)
+        cell = self._store.shallow(name)
+        assert cell is not None
+        value = self._store.value(name) if is_stub_with_deadlines(cell.value) else cell.value
         if isinstance(value, Collection) and has_deadlines(value):
             next_ms = Hash(self._space, value).next_deadline
             if next_ms > now_ms:

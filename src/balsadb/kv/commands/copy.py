@@ -8,6 +8,7 @@ from balsadb.kv.commands.crossing import reach
 from balsadb.kv.commands.data_types import DATA_TYPES
 from balsadb.kv.commands.databases import database_number
 from balsadb.kv.commands.define import Family, sub
+from balsadb.kv.commands.needs import Shallow
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.value_copies import copy_key
@@ -17,6 +18,7 @@ from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.shallow_reads import shallow_record
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE
 
@@ -79,7 +81,7 @@ def object_(space: Keyspace, argv: list[bytes]) -> Reply:
         return [Status(line) for line in lines]
     if len(argv) != 3:
         return wrong_arity(b"object|" + name)
-    record = space.get(argv[2], is_use=False)
+    record = shallow_record(space, argv[2], is_use=False)
     if record is None:
         return None
     if name != b"ENCODING":
@@ -87,10 +89,11 @@ def object_(space: Keyspace, argv: list[bytes]) -> Reply:
     value = record[VALUE]
     if isinstance(value, Collection):
         return DATA_TYPES[value.kind].encodings[value.count > _SMALL_ITEMS]
-    assert isinstance(value, bytes)
-    if integer(value) is not None:
-        return b"int"
-    return b"embstr" if len(value) <= _SMALL_BYTES else b"raw"
+    if len(value) > _SMALL_BYTES:
+        return b"raw"
+    text = space.records.value(space.name(argv[2]))
+    assert isinstance(text, bytes)
+    return b"embstr" if integer(text) is None else b"int"
 
 
 _generic.command(
@@ -102,6 +105,7 @@ _generic.command(
     summary="Inspect a key's encoding and other Redis object metadata",
     handler=object_,
     kind=Kind.READ,
+    prefetch=Shallow(),
     subcommands=OBJECT,
 )
 

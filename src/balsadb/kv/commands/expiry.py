@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final
 
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.needs import Headers
+from balsadb.kv.commands.needs import Expiry, Headers
 from balsadb.kv.commands.notifications import notify_expiry
 from balsadb.kv.commands.set_options import SECOND_MS, parse_options, positive_deadline
 from balsadb.kv.protocol import event_classes as events
@@ -15,6 +15,7 @@ from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.numbers import fits, integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.shallow_reads import shallow_record
 from balsadb.kv.store.records import VALUE, deadline_of
 
 _generic = Family("generic", level=PLAIN)
@@ -90,7 +91,7 @@ def getex(space: Keyspace, argv: list[bytes]) -> Reply:
     if isinstance(deadline, ErrorReply):
         return deadline
     if deadline or (options.persist and deadline_of(record)):
-        refusal = space.replace(key, record[VALUE], deadline, record)
+        refusal = space.replace(key, record[VALUE], deadline, record, keeps_value=True)
         if refusal is not None:
             return refusal
         if deadline:
@@ -115,12 +116,12 @@ def _expire(unit_ms: int, relative: bool, command: bytes, space: Keyspace, argv:
     if deadline > 0 and not fits(deadline):
         return invalid_expire_time(command)
     key = argv[1]
-    record = space.get(key)
+    record = shallow_record(space, key)
     if record is None or not suits(conditions, deadline_of(record), deadline):
         return 0
     # An expiry time in the past deletes the key at once. The time is stored as at least 1, since 0 means no
     # expiry.
-    refusal = space.replace(key, record[VALUE], max(deadline, 1), record)
+    refusal = space.replace(key, record[VALUE], max(deadline, 1), record, keeps_value=True)
     if refusal is not None:
         return refusal
     notify_expiry(space, key, max(deadline, 1))
@@ -164,6 +165,7 @@ _generic.command(
     "key seconds [NX | XX | GT | LT]",
     "Set a key's time to live in seconds; return 1 if it was set",
     handler=partial(_expire, SECOND_MS, True, b"expire"),
+    prefetch=Expiry(),
 )
 _generic.command(
     "PEXPIRE",
@@ -174,6 +176,7 @@ _generic.command(
     "key milliseconds [NX | XX | GT | LT]",
     "Set a key's time to live in milliseconds; return 1 if it was set",
     handler=partial(_expire, 1, True, b"pexpire"),
+    prefetch=Expiry(),
 )
 _generic.command(
     "EXPIREAT",
@@ -184,6 +187,7 @@ _generic.command(
     "key unix-seconds [NX | XX | GT | LT]",
     "Set a key's expiry time in Unix seconds; return 1 if it was set",
     handler=partial(_expire, SECOND_MS, False, b"expireat"),
+    prefetch=Expiry(),
 )
 _generic.command(
     "PEXPIREAT",
@@ -194,16 +198,17 @@ _generic.command(
     "key unix-milliseconds [NX | XX | GT | LT]",
     "Set a key's expiry time in Unix milliseconds; return 1 if it was set",
     handler=partial(_expire, 1, False, b"pexpireat"),
+    prefetch=Expiry(),
 )
 
 
-@_generic.command("PERSIST", 2, "2.2.0", "write fast", "1:RW update", "key")
+@_generic.command("PERSIST", 2, "2.2.0", "write fast", "1:RW update", "key", prefetch=Expiry())
 def persist(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove a key's expiry time; return 1 if it had one."""
-    record = space.get(argv[1])
+    record = shallow_record(space, argv[1])
     if record is None or not deadline_of(record):
         return 0
-    refusal = space.replace(argv[1], record[VALUE], 0, record)
+    refusal = space.replace(argv[1], record[VALUE], 0, record, keeps_value=True)
     if refusal is not None:
         return refusal
     space.notify(events.GENERIC, b"persist", argv[1])

@@ -6,13 +6,15 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family, sub
+from balsadb.kv.commands.needs import Shallow
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_subcommand, wrong_arity
 from balsadb.kv.protocol.features import UNSHARED
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.pages import Collection
+from balsadb.kv.state.shallow_reads import shallow_record
+from balsadb.kv.store.pages import UNKNOWN, Collection
 from balsadb.kv.store.records import VALUE
 from balsadb.kv.store.usage import ASSUMED_PAGE_BYTES, RECORD_BYTES
 from balsadb.kv.types.sizes import LEAVES_MAX, LEAVES_MIN, size_of
@@ -63,7 +65,7 @@ def _answer(space: Keyspace, argv: list[bytes], is_legacy: bool) -> Reply:
         return wrong_arity(b"memory|usage")
     if len(argv) > 3 and (len(argv) != 5 or argv[3].upper() != b"SAMPLES" or take_integer(argv[4]) < 0):
         return SYNTAX_ERROR
-    record = space.get(argv[2], is_use=False)
+    record = shallow_record(space, argv[2], is_use=False)
     if record is None:
         return None
     value = record[VALUE]
@@ -72,8 +74,9 @@ def _answer(space: Keyspace, argv: list[bytes], is_legacy: bool) -> Reply:
         if is_legacy:
             return size + value.size + value.pages * ASSUMED_PAGE_BYTES
         leaves = (take_integer(argv[4]) or LEAVES_MAX) if len(argv) > 3 else LEAVES_MIN
-        return size + size_of(space, value, leaves)
-    assert isinstance(value, bytes)
+        whole = space.records.value(space.name(argv[2])) if value.total_bytes() == UNKNOWN else value
+        assert isinstance(whole, Collection)
+        return size + size_of(space, whole, leaves)
     return size + len(value)
 
 
@@ -86,6 +89,7 @@ _server.command(
     summary="Report the memory usage of a key or of this node",
     handler=memory,
     kind=Kind.READ,
+    prefetch=Shallow(),
     subcommands=MEMORY,
 )
 

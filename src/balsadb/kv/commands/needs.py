@@ -28,8 +28,10 @@ class Need(IntEnum):
 
     HEADER = 0
     UNKNOWN = 1
-    """For a script's key: prefetch the value if the prefetch byte limit allows, otherwise the header."""
-    VALUE = 2
+    """For a script's key: like `SHALLOW` if the prefetch byte limit allows, otherwise the header."""
+    SHALLOW = 2
+    """The record as it is on disk: with its value, or with a stub (`kv.store.stubs`)."""
+    VALUE = 3
 
 
 class Prefetch:
@@ -59,6 +61,22 @@ class Headers(Prefetch):
         return Need.HEADER
 
 
+class Shallow(Prefetch):
+    """Prefetching for commands that use `kv.state.shallow_reads`."""
+
+    def need(self, argv: list[bytes]) -> Need:
+        """Prefetch no value that is stored separately."""
+        return Need.SHALLOW
+
+
+class Expiry(Shallow):
+    """Prefetching for commands that only change a key's expiry time."""
+
+    def missing_pages(self, space: Keyspace, collection: Collection, argv: list[bytes]) -> list[bytes] | None:
+        """Request a dry run only for a hash whose fields have TTLs."""
+        return None if has_deadlines(collection) else []
+
+
 class Overwrite(Headers):
     """Prefetching for commands that replace their keys with strings, whatever the keys held."""
 
@@ -71,7 +89,7 @@ class ScriptKeys(Prefetch):
     """Prefetching for commands that run a script, which may use its keys in any way."""
 
     def need(self, argv: list[bytes]) -> Need:
-        """Prefetch the values, as far as the byte limit for prefetching allows."""
+        """Prefetch small values as far as the byte limit allows. A dry run finds the large ones."""
         return Need.UNKNOWN
 
 

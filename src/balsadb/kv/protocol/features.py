@@ -45,6 +45,8 @@ UNSHARED: Final = NEWEST + 1
 """A pseudo feature level for node-local commands, such as SLOWLOG, that even members at the newest level may
 not know. No replicated decision may depend on these commands, so ACL rules can't name them and scripts can't
 call them."""
+ALL_INLINE: Final = 1 << 60
+"""`Features.inline_bytes` at the levels that keep every value in its key's record."""
 
 
 class Features:
@@ -164,6 +166,9 @@ class Features:
         """A search index stores words in segments, its tokenizer, and its last failure."""
         self.abandoned_shards = level >= LENIENT
         """A lost shard can start again with a new log (rule D11)."""
+        self.inline_bytes = self.newest_limits.inline_bytes if level >= LENIENT else ALL_INLINE
+        """A longer value is stored apart from its key, and a new expiry time adds only its length to the
+        checksum."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 

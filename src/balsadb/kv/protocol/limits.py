@@ -101,6 +101,8 @@ class Limits:
     entry_work: int = 32_768
     """The work limit of one log entry. Once its commands have read this many items, or produced `entry_bytes`
     of writes and replies, its remaining commands don't run, and the origin proposes them again (rule S5)."""
+    inline_bytes: int = 4_096
+    """A longer value is stored apart from its key's record. Part of the disk format: it must never grow."""
     digest_records: int = 16_384
     """RAFT DIGEST of a state with more records than this is computed in the background (rule S8)."""
     measured_keys: int = 256

@@ -43,6 +43,7 @@ from balsadb.kv.store.key_encoding import needs_no_escape, pages_of, quoted
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import STREAM, UNKNOWN, Collection, Leaf, Node, Page, Value, empty_leaf
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, StringRecord, deadline_of
+from balsadb.kv.store.stubs import StringStub, stub_of
 from balsadb.kv.types.hashes import Hash, has_deadlines
 from balsadb.util import crc32c
 
@@ -247,19 +248,14 @@ class Keyspace(RecordSpace):
         """The current log time converted to wall-clock time, for commands that report the time."""
         return max(0, self.log_time_ms - self.state.ahead_ms)
 
-    def get(self, key: bytes, is_use: bool = True) -> Record | None:
-        """Return the record of a key of any type; None if the key does not exist.
-
-        Without `is_use`, the lookup does not protect the key from eviction.
-        """
+    def get(self, key: bytes) -> Record | None:
+        """Return the record of a key of any type; None if the key does not exist."""
         self.meter.add(1)
         name = self.name(key)
         record = self.records.get(name)
         if self._overdue and record is not None and self.is_due(deadline_of(record)):
             record = None
-        self.observed.count(record is not None)
-        if is_use and record is not None:
-            self.observed.used(name)
+        self.observed.found(name, record is not None)
         return record
 
     def header(self, key: bytes) -> Record | None:
@@ -352,9 +348,7 @@ class Keyspace(RecordSpace):
             isinstance(value, Collection) and value.collection_id == old.collection_id
         ):
             self._drop_pages(old)
-        self.checksum_input.append((self.database, self.key(name), noted(value), deadline_ms))
-        if len(self.checksum_input) >= CHECKSUM_ITEMS_MAX:
-            self.fold_checksum_input()
+        self.add_effect((self.database, self.key(name), noted(value), deadline_ms))
 
     def _changed(
         self,
@@ -388,11 +382,13 @@ class Keyspace(RecordSpace):
             self.writable.drop([pages_of(self.generation, collection.collection_id)], collection.pages)
             self.count_pages(-collection.pages)
 
-    def replace(self, key: bytes, value: Value, deadline_ms: int, former: Record | None) -> ErrorReply | None:
+    def replace(
+        self, key: bytes, value: Value, deadline_ms: int, former: Record | None, keeps_value: bool = False
+    ) -> ErrorReply | None:
         """Set a key's value and expiry time (0 for no expiry); return the error reply if that fails.
 
         `former` is the key's current record, from `get` or `header`. An expiry time in the past deletes the
-        key.
+        key. With `keeps_value`, `value` is that of `former`, and may be a stub.
         """
         if self.is_due(deadline_ms):
             return None if former is None else self.remove_all({key: former})
@@ -400,7 +396,7 @@ class Keyspace(RecordSpace):
         if len(key) > KEY_BYTES_MAX:
             return KEY_TOO_LONG
         size = 0
-        if isinstance(value, bytes):
+        if isinstance(value, (bytes, StringStub)):
             size = len(value)
             if size > self.limits.value_bytes:
                 return VALUE_TOO_LONG
@@ -411,13 +407,16 @@ class Keyspace(RecordSpace):
             return OVER_BUDGET
         self.spent = spent
         name = self.name(key)
-        if isinstance(value, Page):
-            if former is not None and value is former[VALUE]:
-                value = self.writable.own(name, self.index, self.position)
-            else:
-                # Copy the collection: for RENAME and COPY it is still the source key's value.
-                value = value.copy()
-        self.put(name, value, deadline_ms)
+        if keeps_value and len(value) > self.features.inline_bytes:
+            stub = stub_of(value)  # so that nothing depends on whether the value is cached
+            self.writable.set_deadline(name, self.index, self.position, deadline_ms)
+            self._changed(name, stub, former_ms != 0, stub, deadline_ms)
+            self.add_effect((self.database, key, len(value), deadline_ms))
+        else:
+            if isinstance(value, Page):
+                # For RENAME and COPY the collection is still the source key's value, so it is copied.
+                value = self.own_page(name) if former is not None and value is former[VALUE] else value.copy()
+            self.put(name, value, deadline_ms)
         self._move_expiry_entry(name, former_ms, deadline_ms)
         if isinstance(value, Collection) and has_deadlines(value):
             self.schedule_field_expiry(key, Hash(self, value).next_deadline)
@@ -463,9 +462,7 @@ class Keyspace(RecordSpace):
             self._drop_pages(value)
         if deadline_ms:
             self.writable.set_expiry_entry(make_expiry_entry(deadline_ms, name), False)
-        self.checksum_input.append((self.database, self.key(name), None))
-        if len(self.checksum_input) >= CHECKSUM_ITEMS_MAX:
-            self.fold_checksum_input()
+        self.add_effect((self.database, self.key(name), None))
 
     # -------------------------------------------------------------- collections
 
@@ -599,7 +596,7 @@ class Keyspace(RecordSpace):
 
     def clear_database(self) -> None:
         """Delete all keys of the selected database, in constant time."""
-        self._check_writable()
+        _check_writable(self)
         self._replaced(("clear", self.database))
         if self.databases.is_alone(self.database):
             self.clear()
@@ -610,13 +607,9 @@ class Keyspace(RecordSpace):
 
     def swap_databases(self, one: int, other: int) -> None:
         """Exchange two databases."""
-        self._check_writable()
+        _check_writable(self)
         self.databases.swap(one, other)
         self._replaced(("swap", one, other))
-
-    def _check_writable(self) -> None:
-        if self.is_reader:
-            raise InvariantError("a read has tried to change a database")
 
     def _replaced(self, effect: object) -> None:
         self.checksum_input.append(effect)
@@ -668,3 +661,8 @@ class Keyspace(RecordSpace):
                 messages.append(Publication(b"__keyspace@%d__:%b" % (number, key), event, False, number))
             if self.state.events & KEYEVENT:
                 messages.append(Publication(b"__keyevent@%d__:%b" % (number, event), key, False, number))
+
+
+def _check_writable(space: Keyspace) -> None:
+    if space.is_reader:
+        raise InvariantError("a read has tried to change a database")

@@ -12,6 +12,7 @@ from typing import Final
 
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import NAMED, end_of, key_of, keys_of
+from balsadb.kv.store.merge import merged_last_key
 from balsadb.kv.store.records import Record
 
 _COUNTED_KEYS: Final = 256
@@ -79,7 +80,7 @@ def last_key(space: Keyspace) -> bytes | None:
 
     The result differs between replicas, so only reads outside the log may use it.
     """
-    last = space.store.last_key(_end(space))
+    last = merged_last_key(space.store.buffer, space.store.base, _end(space))
     return None if last is None or last < space.name(b"") else space.key(last)
 
 

@@ -14,8 +14,8 @@ from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace, noted
 from balsadb.kv.store.edited_string import String
-from balsadb.kv.store.headers import StringLength
 from balsadb.kv.store.records import INDEX, VALUE, Record, deadline_of
+from balsadb.kv.store.stubs import StringLength
 
 _REWRITTEN_SHARE: Final = 256
 """When a log entry rewrites a string that it has already written, this many bytes count as one byte of the

@@ -11,7 +11,6 @@ TTL, and `LazyFree` frees what FLUSHALL leaves behind.
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -23,17 +22,18 @@ from balsadb.kv.store.checkpoint import Backend, Checkpoint
 from balsadb.kv.store.edited_string import EditedString
 from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.kv.store.expiry_index import ExpiryIndex
-from balsadb.kv.store.headers import CACHED_BYTES_MAX, is_header
+from balsadb.kv.store.headers import CACHED_BYTES_MAX
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_count import KeyCount
 from balsadb.kv.store.key_encoding import Range, is_page
 from balsadb.kv.store.lazy_free import LazyFree
-from balsadb.kv.store.merge import merged, outside
+from balsadb.kv.store.merge import merged_items, merged_slice
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.pages import Page, Value
 from balsadb.kv.store.read_cache import RECORD_MEMORY_BYTES, ReadCache
 from balsadb.kv.store.record_table import MISSING, SHARD_SHIFT, RecordTable
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
+from balsadb.kv.store.stubs import is_stub
 from balsadb.kv.store.work_meter import DISK_UNITS, UNIT_BYTES, WorkMeter
 from balsadb.kv.store.write_buffer import WriteBuffer
 
@@ -162,22 +162,28 @@ class CachedStore(Records):
         cell = self.cache.header(key)
         if cell is not _MISSING:
             return cell
-        record = self._read(key)
+        record = self._read(key, False)
         if record is not None and len(record[VALUE]) > CACHED_BYTES_MAX:
-            return self.cache.headers.add(key, record)
+            return self.cache.add_header(key, record)
         return self.cache.add(key, record)
 
-    def _fetch(self, key: bytes) -> Cell | None:
+    def shallow(self, key: bytes) -> Cell | None:
+        """Like `cell`, but return a stub for a value that is stored separately and is not in memory."""
+        cell = self.cache.shallow(key)
+        return self._fetch(key, False) if cell is _MISSING else cell
+
+    def _fetch(self, key: bytes, is_whole: bool = True) -> Cell | None:
         if self.table.complete:
             # All keys are in memory, so this one does not exist, and its absence need not be cached.
             return None
-        return self.cache.add(key, self._read(key))
+        return self.cache.add(key, self._read(key, is_whole))
 
-    def _read(self, key: bytes) -> Record | None:
+    def _read(self, key: bytes, is_whole: bool = True) -> Record | None:
         """Read a record from disk. The work is counted, but the command is not interrupted here."""
         self.base_reads += 1
-        record = self.base.get(key)
-        self.meter.left -= DISK_UNITS + (0 if record is None else len(record[VALUE]) // UNIT_BYTES)
+        record = self.base.get(key, is_whole)
+        size = 0 if record is None or is_stub(record[VALUE]) else len(record[VALUE])
+        self.meter.left -= DISK_UNITS + size // UNIT_BYTES
         return record
 
     # ------------------------------------------------------------------- writes
@@ -200,7 +206,7 @@ class CachedStore(Records):
             if isinstance(value, Page):
                 buffer.changed_bytes -= min(value.size, len(former.value))
             if self.views:
-                self._preserve(key, former)
+                _preserve(self.views, key, former)
             former.value, former.index, former.position = value, index, position
             former.deadline_ms = deadline_ms
             return
@@ -215,7 +221,31 @@ class CachedStore(Records):
             elif header is _MISSING and (self.catching_up or not self._on_disk.add(key)):
                 self.key_count.estimate += 1
                 buffer.blind.add(key)  # the key may already exist on disk; `KeyCount` checks that later
+            elif len(header.value) > buffer.features.inline_bytes or (
+                header is _MISSING and self._on_disk.has_headers
+            ):
+                buffer.large.replaced.add(key)
+        elif len(former.value) > buffer.features.inline_bytes:
+            buffer.large.replaced.add(key)
         shard[key] = buffer.changes[key] = Cell(value, index, position, deadline_ms, buffer.epoch)
+
+    def set_deadline(self, key: bytes, index: i64, position: i64, deadline_ms: i64) -> None:
+        """Set the revision and expiry time of a key with a large value, without moving the value."""
+        buffer = self.buffer
+        cell = self.shallow(key)
+        assert cell is not None
+        value = cell.joined()
+        if is_stub(value):
+            buffer.add_stub(key, Cell(value, index, position, deadline_ms, 0))
+            self.cache.forget_header(key)
+        elif cell.epoch == buffer.epoch:
+            changed_bytes = buffer.changed_bytes
+            self.write(key, value, index, position, deadline_ms)
+            buffer.changed_bytes = changed_bytes + CHANGE_BYTES
+        else:
+            kept: Value = value.copy() if isinstance(value, Page) else value  # a checkpoint may hold the page
+            self.write(key, kept, index, position, deadline_ms)
+            buffer.large.kept[key] = kept
 
     def ends_ttl(self, key: bytes) -> bool:
         """Tell whether a key that is about to be overwritten has a TTL. Never reads the disk.
@@ -244,10 +274,12 @@ class CachedStore(Records):
         if cell is None or not isinstance(page, Page):
             raise InvariantError(f"no page {name!r} to be changed")
         if self.views:
-            self._preserve(name, cell)
+            _preserve(self.views, name, cell)
         if cell.epoch == buffer.epoch:
             cell.index, cell.position = index, position
             buffer.changed_bytes += CHANGE_BYTES
+            if name in buffer.large.kept:
+                del buffer.large.kept[name]
             return page
         if cell.epoch >= buffer.epoch - len(buffer.checkpoints):
             cell.value = page.seal()
@@ -256,22 +288,18 @@ class CachedStore(Records):
             buffer.pin(page.size - page.size // self._patched_share)
         return page
 
-    def _preserve(self, key: bytes, cell: Cell) -> None:
-        """Give a copy of a cell that is about to be modified to the views that share it (rule R6)."""
-        copy: Cell | None = None
-        for changes in self.views:
-            if changes.get(key) is cell:
-                copy = copy or cell.copy()
-                changes[key] = copy
-
     def remove(self, key: bytes) -> None:
         """Delete a key, which must exist."""
         shard = self.table.shard(key)
-        count = len(shard)
+        former = shard.get(key, _MISSING)
         shard[key] = self.buffer.changes[key] = None
-        if len(shard) > count:
+        if former is _MISSING:
             self.table.count += 1
-            self.cache.headers.discard(key)
+            former = self.cache.headers.discard(key)
+        if former is not None and (
+            former is _MISSING or len(former.value) > self.buffer.features.inline_bytes
+        ):
+            self.buffer.large.replaced.add(key)
         if self._on_disk.has_headers and not self.table.complete and not is_page(key):
             self._on_disk.put(key, None)  # now, while the key's bucket is in the CPU cache
         self.table.absent += 1
@@ -331,42 +359,12 @@ class CachedStore(Records):
 
     def sorted_items(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, Record]]:
         """Yield all records in key order. The store must not change during the iteration."""
-        changed: dict[bytes, Cell | None] = {}
-        for layer in self.buffer.layers():
-            changed.update(layer.changes)
-        base = iter(()) if self.buffer.pending_clears else self.base.sorted_items(meter)
-        changes = [(key, None if cell is None else cell.record()) for key, cell in sorted(changed.items())]
-        items = merged(base, iter(changes))
-        dropped = self.buffer.dropped_ranges()
-        return outside(dropped, items) if dropped else items
+        return merged_items(self.buffer, self.base, meter)
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return up to `count` keys from `start` on, as (key, expiry time), and the key to resume at.
-
-        The expiry time is 0 for a key without one. Only a resume key of None means that the scan is done; a
-        short result does not.
-        """
+        """Return up to `count` keys from `start` on, as (key, expiry time), and the key to resume at."""
         self.base_reads += 1
-        found, upper = ([], None) if self.buffer.pending_clears else self.base.slice(start, count)
-        layers = self.buffer.layers()
-        if not any(layer.changes for layer in layers):
-            return found, upper
-        keys = dict(found)
-        for at, layer in enumerate(layers):
-            layer.lay_over(keys, start, upper, count + 1, layers[at + 1 :])
-        some = sorted(keys)
-        if len(some) > count:
-            return [(key, keys[key]) for key in some[:count]], some[count]
-        return [(key, keys[key]) for key in some], upper
-
-    def last_key(self, end: bytes) -> bytes | None:
-        """Return the greatest key before `end`, possibly a recently deleted one; None if there is none."""
-        greatest = None if self.buffer.pending_clears else self.base.last_key(end)
-        for layer in self.buffer.layers():
-            keys = layer.keys()
-            if before := bisect_left(keys, end):
-                greatest = max(keys[before - 1], greatest or b"")
-        return greatest
+        return merged_slice(self.buffer, self.base, start, count)
 
     # -------------------------------------------------------------- prefetching
 
@@ -395,19 +393,10 @@ class CachedStore(Records):
         overwritten, checkpointed and evicted meanwhile. The records are also stale if a FLUSHALL has not
         reached the disk yet. In that case all keys are in memory (`RecordTable.complete`).
         """
-        table, cache = self.table, self.cache
-        if evictions != cache.evictions or table.complete:
+        cache = self.cache
+        if evictions != cache.evictions or self.table.complete:
             return False
-        # Decide which keys are uncached before caching any. Caching one may evict a key that was overwritten
-        # after the prefetch read it, and the stale prefetched record would then be cached in its place.
-        missing = [
-            (key, record) for key, record in zip(keys, records, strict=True) if key not in table.shard(key)
-        ]
-        for key, record in missing:
-            if record is not None and is_header(record):
-                cache.headers.add(key, record)
-            else:
-                cache.add(key, record)
+        cache.add_prefetched(keys, records)
         return True
 
     # -------------------------------------------------------------- checkpoints
@@ -429,3 +418,12 @@ class CachedStore(Records):
             self.discarded.bytes += checkpoint.size
         else:
             self.cache.add_written(checkpoint)
+
+
+def _preserve(views: list[dict[bytes, Cell | None]], key: bytes, cell: Cell) -> None:
+    """Give a copy of a cell that is about to be modified to the views that share it (rule R6)."""
+    copy: Cell | None = None
+    for changes in views:
+        if changes.get(key) is cell:
+            copy = copy or cell.copy()
+            changes[key] = copy

@@ -18,12 +18,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final, Protocol, TypeVar
 
+from balsadb.kv.protocol.features import ALL_INLINE
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.changed_keys import Layer
-from balsadb.kv.store.key_encoding import Range, is_page, patch_name
+from balsadb.kv.store.key_encoding import ALL_NAMES, Range, is_key, is_of_pages, is_page, patch_name
+from balsadb.kv.store.large_values import encode_stub
 from balsadb.kv.store.metadata import StateMetadata, encode_metadata
-from balsadb.kv.store.pages import Page
-from balsadb.kv.store.records import Record, encode_record
+from balsadb.kv.store.pages import Page, Sealed, Value, decode_page
+from balsadb.kv.store.records import VALUE, Record, encode_record, with_value
+from balsadb.kv.store.stubs import is_stub
 from balsadb.kv.store.work_meter import WorkMeter
 
 SLICE_KEYS: Final = 256
@@ -35,6 +38,8 @@ sampling iterates over this many keys. That is more than `SLICE_KEYS`, because m
 SLICE_VALUE_BYTES: Final = 256 * 1024
 """While a checkpoint is built, a value longer than this is encoded in one step and added to the write batch
 in another, so that each step stays short."""
+STEP_BYTES: Final = 2 * 1024 * 1024
+"""Bytes of large values that one step adds to the write batch."""
 SLICE_SESSION_BYTES: Final = 16 * 1024
 """Bytes of sessions encoded per step. The limit is in bytes because a session may hold many replies."""
 
@@ -60,6 +65,18 @@ class Batch(Protocol):
     def remove(self, key: bytes) -> None:
         """Delete a key if it exists."""
 
+    def put_large(self, key: bytes, stub: bytes, value: bytes) -> None:
+        """Set a key to an encoded record with a stub, and store its value separately."""
+
+    def keep_value(self, key: bytes) -> None:
+        """Store separately the value that a key had before this batch, if that is still in its record."""
+
+    def remove_value(self, key: bytes) -> None:
+        """Delete a key's separate value if it has one. Call it after replacing or deleting the record."""
+
+    def drop_values(self, names: Range) -> None:
+        """Delete the separate values of a range of storage keys, including those added so far."""
+
     def set_expiry_entry(self, entry: bytes, present: bool) -> None:
         """Add an entry to the expiry index if `present`, or else delete it if it exists."""
 
@@ -79,18 +96,21 @@ class Batch(Protocol):
         """Replace the encoded `StateMetadata`."""
 
     def drop(self, ranges: Sequence[Range]) -> None:
-        """Delete ranges of storage keys after the batch's other writes. Make this the batch's last change."""
+        """Delete ranges of storage keys after the batch's other writes. No record may follow."""
 
 
 class Backend(Protocol):
     """The on-disk store: all records as of the last written checkpoint. Methods raise LocalFault on
     failure."""
 
-    def get(self, key: bytes, /) -> Record | None:
-        """Return the record of a key, or None."""
+    def get(self, key: bytes, is_whole: bool = True, /) -> Record | None:
+        """Return the record of a key, or None. Unless `is_whole`, a separate value is left as a stub."""
 
     def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
         """Return the record of each key, or None. May be called from a worker thread."""
+
+    def get_shallow(self, keys: Sequence[bytes]) -> list[Record | None]:
+        """Like `get_many`, but return stubs for the values that are stored separately."""
 
     def get_deadlines(self, keys: Sequence[bytes]) -> list[int | None]:
         """Return each key's expiry time: 0 if it has none, and None if the key does not exist."""
@@ -126,6 +146,20 @@ class Backend(Protocol):
         """Number of read views that still hold resources of the backend."""
 
 
+class LargeChanges:
+    """What a checkpoint must know about the large values of its keys (`kv.store.large_values`)."""
+
+    __slots__ = ("kept", "replaced", "stubs")
+
+    def __init__(self) -> None:
+        self.replaced: set[bytes] = set()
+        """Changed keys that may have had a separate value."""
+        self.kept: dict[bytes, Value] = {}
+        """Cached values that got a new expiry time. One that is still its key's value is not written."""
+        self.stubs: dict[bytes, Cell] = {}
+        """The records of uncached values that got a new expiry time."""
+
+
 class Checkpoint:
     """An immutable set of all changes since the previous checkpoint."""
 
@@ -135,6 +169,8 @@ class Checkpoint:
         "cleared",
         "dropped",
         "expiry_changes",
+        "inline_bytes",
+        "large",
         "layer",
         "metadata",
         "needs_fingerprints",
@@ -167,6 +203,9 @@ class Checkpoint:
         """Blind writes: keys that were counted as new without checking whether they existed on disk."""
         self.unchecked_ttls: set[bytes] = set()
         """Keys that were overwritten without knowing whether they had a TTL."""
+        self.large = LargeChanges()
+        self.inline_bytes = ALL_INLINE
+        """Longer values are stored separately."""
         self.size = size
         """Bytes of keys and values written. Until `build` recomputes it, overwritten values count too."""
         self.pinned_bytes = 0
@@ -196,25 +235,12 @@ class Checkpoint:
         Call this once, after `KeyCount.count` has looked up on disk the keys that were written without a read
         (`blind`): the key count in the metadata is exact only then.
         """
+        separates = self.inline_bytes != ALL_INLINE
         if self.cleared:
             batch.clear()
-        size = 0
-        for keys, cells in _in_order(self.changes):
-            yield
-            for key in keys:
-                cell = cells[key]
-                size += len(key)
-                if cell is None:
-                    batch.remove(key)
-                    if is_page(key):
-                        batch.remove(patch_name(key))
-                else:
-                    size += len(cell.value)
-                    if len(cell.value) > SLICE_VALUE_BYTES:
-                        yield from _put_in_steps(batch, key, cell)
-                    else:
-                        batch.put(*_encoded(key, cell))
-        self.size = size
+            if separates:
+                batch.drop_values(ALL_NAMES)
+        yield from self._build_records(batch, self.large.replaced if separates else set())
         yield
         batch.metadata(encode_metadata(self.metadata))
         for id in sorted(self.parts):
@@ -227,6 +253,57 @@ class Checkpoint:
                 batch.set_expiry_entry(entry, is_present[entry])
         if self.dropped:
             batch.drop(self.dropped)
+        for names in self.dropped:
+            if separates and not is_of_pages(names):
+                batch.drop_values(names)
+
+    def _build_records(self, batch: Batch, replaced: set[bytes]) -> Iterator[None]:
+        size = 0
+        step_end = STEP_BYTES
+        for keys, cells in _in_order(self.changes):
+            yield
+            for key in keys:
+                cell = cells[key]
+                size += len(key)
+                if cell is None:
+                    batch.remove(key)
+                    if is_page(key):
+                        batch.remove(patch_name(key))
+                elif (length := len(cell.value)) > self.inline_bytes and is_key(key):
+                    size += 0 if is_stub(cell.value) else length
+                    if size > step_end:
+                        step_end = size + STEP_BYTES
+                        yield
+                    yield from self._put_large(batch, key, cell)
+                    continue
+                elif length > SLICE_VALUE_BYTES:
+                    size += length
+                    yield from _put_in_steps(batch, key, cell)
+                else:
+                    size += length
+                    batch.put(*_encoded(key, cell))
+                if key in replaced and is_key(key):
+                    batch.remove_value(key)
+        self.size = size
+
+    def _put_large(self, batch: Batch, key: bytes, cell: Cell) -> Iterator[None]:
+        record = cell.record()
+        value = record[VALUE]
+        if is_stub(value) or value is self.large.kept.get(key):
+            if not is_stub(value):
+                batch.keep_value(key)
+            batch.put(key, encode_stub(record))
+            return
+        data = value.encode() if isinstance(value, Page) else value
+        if len(data) <= self.inline_bytes:  # a collection of many short items is large only in memory
+            batch.put(key, encode_record(with_value(record, Sealed(data, False, len(value)))))
+            if key in self.large.replaced:
+                batch.remove_value(key)
+            return
+        stub = encode_stub(with_value(record, decode_page(data)) if isinstance(value, Sealed) else record)
+        if len(data) > SLICE_VALUE_BYTES:
+            yield
+        batch.put_large(key, stub, data)
 
     def _build_sessions(self, batch: Batch) -> Iterator[None]:
         size = 0

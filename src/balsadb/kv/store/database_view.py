@@ -17,6 +17,7 @@ from balsadb.kv.store.databases import Databases
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import key_prefix, quoted, unquoted
 from balsadb.kv.store.pages import Collection, Page, Value
+from balsadb.kv.store.stubs import CollectionStub
 from balsadb.kv.store.usage import key_bytes
 from balsadb.kv.store.work_meter import WorkMeter
 
@@ -87,7 +88,7 @@ class RecordSpace:
         self.position: i64 = 0
         """Position of the running command in its log entry. During a read, it is at least the position of
         every change that the entry has made so far."""
-        self.features = Features()
+        self.features = Features() if self._store is None else self._store.buffer.features
         self.streamed_bytes = 0
         """Not 0 on a read view, for a command that may produce its reply in chunks (`Streamed`): the memory
         above which a range should be."""
@@ -123,6 +124,12 @@ class RecordSpace:
         """Raise CommandFailed if a reply of `size` bytes is too long."""
         if size > self.limits.reply_bytes:
             raise CommandFailed(reply_too_long(self.limits.reply_bytes))
+
+    def add_effect(self, effect: object) -> None:
+        """Add a change to `checksum_input`, and fold that if it is full."""
+        self.checksum_input.append(effect)
+        if len(self.checksum_input) >= CHECKSUM_ITEMS_MAX:
+            self.fold_checksum_input()
 
     def fold_checksum_input(self) -> None:
         """Shrink `checksum_input`, the list of the current log entry's changes, to bound its memory.
@@ -254,7 +261,8 @@ class RecordSpace:
 
     def count_collections(self, name: bytes, old: Value | None, new: Value | None) -> None:
         """Count a key whose old or new value is a collection, and tell the search indexes."""
-        self.databases.note_stale(self.database, name)
+        if not isinstance(new, CollectionStub):  # else only its expiry time changes, which no index stores
+            self.databases.note_stale(self.database, name)
         if old is not new:
             if isinstance(old, Collection):
                 self.count_kind(old.kind, -1)

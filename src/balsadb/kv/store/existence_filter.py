@@ -2,8 +2,8 @@
 
 Writing a key that is not cached leaves the key count uncertain until a disk lookup shows whether the key
 existed, and that lookup is the most expensive part of the write. But most such keys were written earlier and
-then evicted. This table remembers that those keys exist, in 8 bytes each. A key with a TTL is discarded
-when it leaves the cache, so that overwriting a known key ends no TTL.
+then evicted. This table remembers that those keys exist, in 8 bytes each. A key with a TTL or a large value
+is discarded when it leaves the cache, so overwriting a known key ends no TTL and frees no separate value.
 
 Under a memory limit, a write needs the old record's header (`kv.store.headers`), and so does an
 eviction. The table then holds strings with their headers, in 32 bytes each. As far as there is room, it also
@@ -26,8 +26,8 @@ from zlib import crc32
 
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.edited_string import EditedString
-from balsadb.kv.store.headers import StringLength
 from balsadb.kv.store.record_table import MISSING
+from balsadb.kv.store.stubs import StringLength
 
 FINGERPRINT_BYTES: Final = 8
 BUCKET_BYTES: Final = 8 * FINGERPRINT_BYTES

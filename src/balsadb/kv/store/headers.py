@@ -1,7 +1,8 @@
 """Records without their values, for commands that only check a key's existence or type, or delete it.
 
 A *header* is a record whose value is replaced by a small placeholder. It keeps the revision, expiry time,
-type and length, and for a collection the id, number and size of its pages. Headers are never written.
+type and length, and for a collection the id, number and size of its pages.
+The header of a large value is read from the disk as it is (`kv.store.stubs`).
 """
 
 from __future__ import annotations
@@ -9,10 +10,10 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.store.cell import Cell
-from balsadb.kv.store.pages import Collection, Page, Value
+from balsadb.kv.store.pages import Collection, Value
 from balsadb.kv.store.record_table import MISSING
-from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
-from balsadb.util.compiled import mypyc_attr
+from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of, with_value
+from balsadb.kv.store.stubs import StringLength, is_stub
 
 SHORT_BYTES_MAX: Final = 256
 """A collection up to this size is not replaced by a placeholder, so its record serves as its own header."""
@@ -26,25 +27,12 @@ HEADER_BYTES: Final = 400
 _MISSING: Final = MISSING  # mypyc would look up the imported name on every use
 
 
-@mypyc_attr(acyclic=True)
-class StringLength(Page):
-    """Placeholder for a string; keeps only its length."""
-
-    __slots__ = ()
-
-    def __init__(self, size: int) -> None:
-        self.size = size
-        self.patchable = False
-
-
 def header_of(record: Record) -> Record:
     """Return a record with a placeholder for its value. The input may already be a header."""
     value = record[VALUE]
     if isinstance(value, Collection) and value.size <= SHORT_BYTES_MAX:
         return record
-    if deadline_ms := deadline_of(record):
-        return _stand_in(value), record[INDEX], record[POSITION], deadline_ms
-    return _stand_in(value), record[INDEX], record[POSITION]
+    return record if is_stub(value) else with_value(record, _stand_in(value))
 
 
 def _stand_in(value: Value) -> Value:

@@ -39,6 +39,14 @@ class Records:
         """Like `cell`, but the value may be replaced by a placeholder (`kv.store.headers`)."""
         raise NotImplementedError
 
+    def shallow(self, key: bytes) -> Cell | None:
+        """Like `cell`, but a large value may be replaced by its stub (`kv.store.stubs`)."""
+        raise NotImplementedError
+
+    def set_deadline(self, key: bytes, index: i64, position: i64, deadline_ms: i64) -> None:
+        """Set the revision and expiry time of a key with a large value, without moving the value."""
+        raise NotImplementedError
+
     def write(self, key: bytes, value: Value, index: i64, position: i64, deadline_ms: i64) -> None:
         """Set the record of a key. A `deadline_ms` of 0 means no expiry."""
         raise NotImplementedError

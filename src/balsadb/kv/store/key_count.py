@@ -3,7 +3,7 @@
 A write needs no disk read, but the key count depends on whether the key existed. The `ExistenceFilter` knows
 most of the uncached keys that exist. Any other write of an uncached key is *blind*: it counts as a new key,
 and the count is corrected by a disk lookup before its checkpoint is written. The same lookup finds
-the TTLs that blind writes have ended.
+the TTLs that blind writes have ended, and the keys whose large values they may have replaced.
 """
 
 from __future__ import annotations
@@ -26,6 +26,10 @@ def _tally(keys: Sequence[bytes], deadlines: Sequence[int | None], unchecked: se
     """Return how many of the keys were on disk, and how many of the `unchecked` ones had a TTL there."""
     ttls = sum([1 for key, ms in zip(keys, deadlines, strict=True) if ms and key in unchecked])
     return len(keys) - deadlines.count(None), ttls
+
+
+def _present(keys: Sequence[bytes], deadlines: Sequence[int | None]) -> list[bytes]:
+    return [key for key, ms in zip(keys, deadlines, strict=True) if ms is not None]
 
 
 def _corrected(metadata: StateMetadata, present: int, ttls: int) -> StateMetadata:
@@ -61,7 +65,9 @@ class KeyCount:
                 pass
         if buffer.blind:
             keys = sorted(buffer.blind)
-            self._correct(*_tally(keys, self._base.get_deadlines(keys), buffer.unchecked_ttls))
+            deadlines = self._base.get_deadlines(keys)
+            buffer.large.replaced.update(_present(keys, deadlines))
+            self._correct(*_tally(keys, deadlines, buffer.unchecked_ttls))
             buffer.blind.clear()
         return self.estimate
 
@@ -88,6 +94,7 @@ class KeyCount:
         if keys[0] not in checkpoint.blind:
             return  # `exact` already corrected the count for these keys during the worker thread's lookup
         checkpoint.blind.difference_update(keys)
+        checkpoint.large.replaced.update(_present(keys, deadlines))
         present, ttls = _tally(keys, deadlines, checkpoint.unchecked_ttls)
         later = False
         for other in self._buffer.checkpoints:

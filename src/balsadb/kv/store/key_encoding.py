@@ -38,6 +38,7 @@ _KIND_AT: Final = len(NAMED) + _GENERATION.size
 
 Range: TypeAlias = tuple[bytes, bytes]
 """A half-open range of storage keys: [first, end)."""
+ALL_NAMES: Final[Range] = b"", NAMED + b"\xff" * (_GENERATION.size + 1)
 
 
 def key_prefix(generation: int) -> bytes:
@@ -122,6 +123,11 @@ def in_generation(name: bytes, generation: int) -> bytes:
 def pages_of(generation: int, collection_id: int) -> Range:
     """Return the range that holds all pages of a collection."""
     return _page_prefix(generation, collection_id), _page_prefix(generation, collection_id + 1)
+
+
+def is_of_pages(names: Range) -> bool:
+    """Tell whether a range is one from `pages_of`, and not from `names_of`."""
+    return len(names[0]) > _KIND_AT
 
 
 def names_of(generation: int) -> list[Range]:

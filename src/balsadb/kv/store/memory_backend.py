@@ -5,22 +5,37 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from heapq import nsmallest
 
-from balsadb.kv.store.key_encoding import Range
+from balsadb.errors import InvariantError
+from balsadb.kv.store.key_encoding import Range, is_within
+from balsadb.kv.store.large_values import inline_value, joined_records, with_values
 from balsadb.kv.store.patches import read_records, whole_records
-from balsadb.kv.store.records import Record, decode_deadline, decode_record
+from balsadb.kv.store.records import Record, decode_deadline, decode_record, holds_stub
 from balsadb.kv.store.work_meter import WorkMeter
 
 
 class MemoryBatch:
     """An atomic write batch under construction."""
 
-    __slots__ = ("changes", "cleared", "data", "dropped", "expiry_changes", "parts", "sessions")
+    __slots__ = (
+        "changes",
+        "cleared",
+        "data",
+        "dropped",
+        "expiry_changes",
+        "kept",
+        "parts",
+        "sessions",
+        "values",
+    )
 
     def __init__(self) -> None:
         self.changes: list[tuple[bytes, bytes | None]] = []
         self.expiry_changes: list[tuple[bytes, bool]] = []
         self.sessions: list[tuple[bytes, bytes | None]] = []
         self.parts: list[tuple[bytes, bytes | None]] = []
+        self.values: list[tuple[bytes | Range, bytes | None]] = []
+        """Changes of the separate values, in order."""
+        self.kept: list[bytes] = []
         self.cleared = False
         self.dropped: Sequence[Range] = ()
         self.data = b""
@@ -28,6 +43,23 @@ class MemoryBatch:
     def put(self, key: bytes, record: bytes) -> None:
         """Set a key to an encoded record."""
         self.changes.append((key, record))
+
+    def put_large(self, key: bytes, stub: bytes, value: bytes) -> None:
+        """Set a key to an encoded record with a stub, and store its value separately."""
+        self.put(key, stub)
+        self.values.append((key, value))
+
+    def keep_value(self, key: bytes) -> None:
+        """Store separately the value that a key had before this batch, if that is still in its record."""
+        self.kept.append(key)
+
+    def remove_value(self, key: bytes) -> None:
+        """Delete a key's separate value if it has one."""
+        self.values.append((key, None))
+
+    def drop_values(self, names: Range) -> None:
+        """Delete the separate values of a range of storage keys, including those added so far."""
+        self.values.append((names, None))
 
     def remove(self, key: bytes) -> None:
         """Delete a key if it exists."""
@@ -67,19 +99,29 @@ class MemoryBackend:
 
     def __init__(self) -> None:
         self.records: dict[bytes, bytes] = {}
+        self.values: dict[bytes, bytes] = {}
+        """The separate values, by the storage keys of their records."""
         self.expiry_index: set[bytes] = set()
         self.stored_sessions: dict[bytes, bytes] = {}
         self.stored_parts: dict[bytes, bytes] = {}
         self.data = b""
         """The encoded metadata of the last checkpoint; empty before the first."""
 
-    def get(self, key: bytes, /) -> Record | None:
-        """Return the record of a key, or None."""
-        return read_records([key], self._find)[0]
+    def get(self, key: bytes, is_whole: bool = True, /) -> Record | None:
+        """Return the record of a key, or None. Unless `is_whole`, a separate value is left as a stub."""
+        records = read_records([key], self._find)
+        return with_values([key], records, self._find_both)[0] if is_whole else records[0]
 
     def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
         """Return the record of each key, or None."""
+        return with_values(keys, read_records(keys, self._find), self._find_both)
+
+    def get_shallow(self, keys: Sequence[bytes]) -> list[Record | None]:
+        """Like `get_many`, but return stubs for the values that are stored separately."""
         return read_records(keys, self._find)
+
+    def _find_both(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        return self._find(keys) + [self.values.get(key) for key in keys]
 
     def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
         return [self.records.get(key) for key in keys]
@@ -90,7 +132,7 @@ class MemoryBackend:
 
     def sorted_items(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, Record]]:
         """Yield all records in key order."""
-        for key, data in whole_records(sorted(self.records.items())):
+        for key, data in whole_records(joined_records(sorted(self.records.items()), self._find_both)):
             yield key, decode_record(data)
 
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
@@ -130,6 +172,7 @@ class MemoryBackend:
 
     def write(self, batch: MemoryBatch) -> None:
         """Apply a write batch."""
+        self._write_values(batch)
         if batch.cleared:
             self.records.clear()
             self.expiry_index.clear()
@@ -149,10 +192,34 @@ class MemoryBackend:
             for key in [key for key in self.records if first <= key < end]:
                 del self.records[key]
         self.data = batch.data
+        if self.values or batch.values:
+            self._check_values(batch)
+
+    def _write_values(self, batch: MemoryBatch) -> None:
+        for key in batch.kept:
+            if (moved := inline_value(self.records.get(key))) is not None:
+                self.values[key] = moved
+        for where, value in batch.values:
+            if not isinstance(where, bytes):
+                self.values = {key: data for key, data in self.values.items() if not is_within(key, [where])}
+            elif value is None:
+                self.values.pop(where, None)
+            else:
+                self.values[where] = value
+
+    def _check_values(self, batch: MemoryBatch) -> None:
+        """Raise InvariantError unless exactly the records with stubs have separate values."""
+        keys = [key for key, _ in batch.changes]
+        if batch.cleared or batch.dropped:
+            keys += self.values
+        for key in keys:
+            if (key in self.values) != holds_stub(self.records.get(key, b"")):
+                raise InvariantError(f"the large value of {key!r} is orphaned or missing")
 
     def copy(self) -> MemoryBackend:
         """Return an independent copy of this backend."""
         copy = MemoryBackend()
         copy.records, copy.expiry_index, copy.data = dict(self.records), set(self.expiry_index), self.data
         copy.stored_sessions, copy.stored_parts = dict(self.stored_sessions), dict(self.stored_parts)
+        copy.values = dict(self.values)
         return copy

@@ -10,6 +10,7 @@ from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import Range, is_page
 from balsadb.kv.store.pages import Collection, Page, Value
 from balsadb.kv.store.records import Record
+from balsadb.kv.store.stubs import is_stub
 from balsadb.kv.store.work_meter import WorkMeter
 
 if TYPE_CHECKING:
@@ -21,6 +22,8 @@ COLLECTION_BYTES: Final = 1_024
 _EXPIRY_BYTES: Final = 96
 _PAGE_COPIES: Final = 2
 """A changed page takes up to this many times its `size`, with spare room in its lists and its patch."""
+_BORROWED: Final = -1
+"""The `Cell.epoch` of a key that has only a new expiry time. Its value is the base's, or a stub."""
 
 
 class OverlayStore(Records):
@@ -50,7 +53,12 @@ class OverlayStore(Records):
         """Return a key's `Cell` (its mutable record), or None."""
         if key is not self._last_key:
             is_own = len(self._changes) > 0 and key in self._changes
-            self._last = self._changes[key] if is_own else self._behind(key)
+            cell = self._changes[key] if is_own else self._behind(key)
+            if is_own and cell is not None and cell.epoch == _BORROWED and is_stub(cell.value):
+                whole = self._behind(key)
+                assert whole is not None
+                cell.value = whole.joined()
+            self._last = cell
             self._last_key, self._last_is_own = key, is_own
         return self._last
 
@@ -61,6 +69,15 @@ class OverlayStore(Records):
         return (
             self._changes[key] if len(self._changes) > 0 and key in self._changes else self._peek_behind(key)
         )
+
+    def shallow(self, key: bytes) -> Cell | None:
+        """Like `cell`, but a large value may be replaced by its stub."""
+        if key in self._changes:
+            return self._changes[key]
+        return None if self._cleared else self._shallow_behind(key)
+
+    def _shallow_behind(self, key: bytes) -> Cell | None:
+        return self._base.shallow(key)
 
     def _behind(self, key: bytes) -> Cell | None:
         return None if self._cleared else self._base.cell(key)
@@ -83,10 +100,24 @@ class OverlayStore(Records):
         cell = self.peek(key)
         if cell is not None and (self._last_is_own if key is self._last_key else key in self._changes):
             cell.value, cell.index, cell.position, cell.deadline_ms = value, index, position, deadline_ms
+            cell.epoch = 0
             return
         if cell is None:
             self._grown += 1
         self._change(key, Cell(value, index, position, deadline_ms, 0))
+
+    def set_deadline(self, key: bytes, index: i64, position: i64, deadline_ms: i64) -> None:
+        """Set the revision and expiry time of a key with a large value, without moving the value."""
+        cell = self.shallow(key)
+        assert cell is not None
+        is_written = key in self._changes
+        if not is_written and isinstance(cell.value, Collection):
+            self.collections += 1
+        elif not is_written:
+            self.strings += 1
+        epoch = cell.epoch if is_written else _BORROWED
+        self._changes[key] = Cell(cell.joined(), index, position, deadline_ms, epoch)
+        self._last_key = None
 
     def _change(self, key: bytes, cell: Cell | None) -> None:
         if cell is not None and not is_page(key):
@@ -109,6 +140,10 @@ class OverlayStore(Records):
         if cell is None or not isinstance(page, Page):
             raise InvariantError(f"no page {name!r} to be changed")
         if self._last_is_own:
+            if cell.epoch == _BORROWED:
+                page = page.copy()
+                cell.value = page
+                cell.epoch = 0
             cell.index, cell.position = index, position
             return page
         page = page.copy()
@@ -170,7 +205,9 @@ class OverlayStore(Records):
             base.clear()
         for key, cell in self._changes.items():
             meter.add(1)
-            if cell is not None:
+            if cell is not None and cell.epoch == _BORROWED:
+                base.set_deadline(key, cell.index, cell.position, cell.deadline_ms)
+            elif cell is not None:
                 base.write(key, cell.value, cell.index, cell.position, cell.deadline_ms)
             elif base.peek(key) is not None:
                 base.remove(key)

@@ -363,6 +363,12 @@ class Collection(Page):
         self.size = PAGE_BYTES + sum(root.size for root in self.roots)
         self.size += weight(self.extra) if self.extra else ITEM_BYTES
 
+    def total_bytes(self) -> int:
+        """Return the size with all items; `UNKNOWN` if only the pages can tell."""
+        if self.item_bytes == UNKNOWN:
+            return UNKNOWN if self.pages else self.size
+        return self.size - sum(root.size - PAGE_BYTES for root in self.roots) + self.item_bytes
+
     def copy(self) -> Collection:
         """Return a copy with independent roots. Pages are not copied."""
         copy = Collection(self.kind, [root.copy() for root in self.roots], self.size)

@@ -13,16 +13,18 @@ are in memory, the entry of a deleted key is stale too, so that short-lived keys
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from typing import Final
 
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.checkpoint import SLICE_KEYS, Checkpoint
 from balsadb.kv.store.existence_filter import ExistenceFilter
-from balsadb.kv.store.headers import Headers
-from balsadb.kv.store.key_encoding import is_page
+from balsadb.kv.store.headers import Headers, is_header
+from balsadb.kv.store.key_encoding import is_key, is_page
 from balsadb.kv.store.lazy_free import LazyFree
 from balsadb.kv.store.record_table import MISSING, RecordTable
-from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
+from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of, with_value
+from balsadb.kv.store.stubs import is_stub
 from balsadb.kv.store.write_buffer import WriteBuffer
 
 RECORD_MEMORY_BYTES: Final = 200
@@ -106,6 +108,10 @@ class ReadCache:
 
     def add(self, key: bytes, record: Record | None) -> Cell | None:
         """Cache the result of a disk read for a key that is not in memory, and return the key's cell."""
+        if record is not None and is_header(record):
+            return self.add_header(key, record)
+        if record is not None and (stub := self._buffer.stub(key)) is not None:
+            record = with_value(stub.stored(), record[VALUE])
         cell = (
             None
             if record is None
@@ -129,19 +135,48 @@ class ReadCache:
                     break
         return cell
 
+    def add_header(self, key: bytes, record: Record) -> Cell:
+        """Like `add`, but cache only the record's header."""
+        stub = self._buffer.stub(key)
+        return self.headers.add(key, record if stub is None else stub.stored())
+
+    def add_prefetched(self, keys: Sequence[bytes], records: Sequence[Record | None]) -> None:
+        """Cache the records or headers of those keys that are not in memory."""
+        # Decide which keys are uncached before caching any. Caching one may evict a key that was overwritten
+        # after the prefetch read it, and the stale prefetched record would then be cached in its place.
+        missing = [at for at, key in enumerate(keys) if key not in self._table.shard(key)]
+        for at in missing:
+            self.add(keys[at], records[at])
+
+    def forget_header(self, key: bytes) -> None:
+        """Drop what is cached of a key that is not in memory."""
+        self.headers.discard(key)
+        self._on_disk.discard(key)
+
+    def shallow(self, key: bytes) -> Cell | None:
+        """Return a key's cell with its value or its stub: None if it is deleted, `MISSING` if unknown."""
+        missing = MISSING
+        cell = self._table.shard(key).get(key, missing)
+        if cell is not missing:
+            return cell
+        header = None if self._table.complete else self.header(key)
+        return header if header is None or is_stub(header.value) else missing
+
     def header(self, key: bytes) -> Cell | None:
         """Return the header of a key that is not in memory: None if it is deleted, `MISSING` if unknown."""
         missing = MISSING
         cell = self.headers.cells.get(key, missing)
         if cell is not missing:
             return cell
-        header = self._on_disk.header(key)
+        header = self._buffer.stub(key) or self._on_disk.header(key)
         if header is not missing:
             self.headers.put(key, header)  # a command looks its key up repeatedly, and hashing it is slower
         return header
 
     def add_written(self, checkpoint: Checkpoint) -> None:
         """Make the records of a checkpoint evictable, now that it is on disk."""
+        if checkpoint.large.stubs:
+            self.evictions += 1  # a prefetch in flight may have read the expiry times that these replace
         size = checkpoint.size + len(checkpoint.changes) * RECORD_MEMORY_BYTES
         self._enqueue(Group(checkpoint.changes, size, checkpoint.needs_fingerprints))
         self.trim()
@@ -219,6 +254,7 @@ class ReadCache:
         table, group, survivors, missing = self._table, self._draining, self._survivors, MISSING
         unwritten = [self._buffer.changes, *(checkpoint.changes for checkpoint in self._buffer.checkpoints)]
         evicted_absence = False
+        inline_bytes = self._buffer.features.inline_bytes
         for _ in range(count):
             key, cell = group.cells.popitem()
             shard = table.shard(key)
@@ -241,9 +277,9 @@ class ReadCache:
             elif self._on_disk.has_headers:
                 if cell.epoch and not is_page(key):  # a record that was only read has not changed
                     self._on_disk.put(key, cell)
-            elif cell.deadline_ms:
+            elif cell.deadline_ms or (len(cell.value) > inline_bytes and is_key(key)):
                 if cell.epoch:
-                    self._on_disk.discard(key)  # a fingerprint alone stands for a key without a TTL
+                    self._on_disk.discard(key)  # a fingerprint alone stands for a small value without a TTL
             elif group.needs_fingerprints:
                 self._on_disk.add(key)
             del shard[key]

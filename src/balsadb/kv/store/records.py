@@ -7,6 +7,7 @@ from typing import Final, TypeAlias
 
 from balsadb.errors import LocalFault
 from balsadb.kv.store.pages import Page, Value, decode_page
+from balsadb.kv.store.stubs import MARK, decode_stub
 
 Record: TypeAlias = tuple[Value, int, int] | tuple[Value, int, int, int]
 """A key's value, its revision and its expiry time. Read the fields with `VALUE`, `INDEX`, `POSITION` and
@@ -44,7 +45,7 @@ _REVISION: Final = struct.Struct("<QI")
 _EXPIRES: Final = 1 << 31
 """Flag in an encoded record's position field: an expiry time follows. Real positions never reach this bit."""
 _PAGE: Final = 1 << 30
-"""Flag in an encoded record's position field: the value is a page (`kv.store.pages`), not a string."""
+"""Flag in an encoded record's position field: the value is a page (`kv.store.pages`) or a stub."""
 _DEADLINE: Final = struct.Struct("<Q")
 _NUMBER_MAX: Final = 2**63 - 1
 """Upper bound of a valid log index or expiry time."""
@@ -53,6 +54,13 @@ _NUMBER_MAX: Final = 2**63 - 1
 def deadline_of(record: Record) -> int:
     """Return when a record expires by log time; 0 for never."""
     return record[_DEADLINE_MS] if len(record) == 4 else 0
+
+
+def with_value(record: Record, value: Value) -> Record:
+    """Return a record with the same revision and expiry time, and another value."""
+    if deadline_ms := deadline_of(record):
+        return value, record[INDEX], record[POSITION], deadline_ms
+    return value, record[INDEX], record[POSITION]
 
 
 def encode_record(record: Record) -> bytes:
@@ -76,14 +84,24 @@ def decode_record(data: bytes) -> Record:
         return data[_REVISION.size :], index, position
     place = position & (_PAGE - 1)
     if not position & _EXPIRES:
-        return decode_page(data[_REVISION.size :]), index, place
+        return _decode_page(data[_REVISION.size :]), index, place
     value = _REVISION.size + _DEADLINE.size
-    if len(data) < value:
-        raise LocalFault(f"a record of {len(data)} bytes has no deadline")
-    (deadline,) = _DEADLINE.unpack_from(data, _REVISION.size)
-    if deadline > _NUMBER_MAX:
-        raise LocalFault(f"a record has the deadline {deadline}")
-    return decode_page(data[value:]) if position & _PAGE else data[value:], index, place, deadline
+    deadline = _deadline(data)
+    return _decode_page(data[value:]) if position & _PAGE else data[value:], index, place, deadline
+
+
+def _decode_page(data: bytes) -> Page:
+    return decode_stub(data) if data.startswith(MARK) else decode_page(data)
+
+
+def value_offset(data: bytes) -> int:
+    """Return where the value of an encoded record begins."""
+    return _REVISION.size + (_DEADLINE.size if _REVISION.unpack_from(data)[1] & _EXPIRES else 0)
+
+
+def holds_stub(data: bytes) -> bool:
+    """Tell whether an encoded record's value is stored separately, without decoding it."""
+    return holds_page(data) and data.startswith(MARK, value_offset(data))
 
 
 def holds_page(data: bytes) -> bool:
@@ -92,7 +110,16 @@ def holds_page(data: bytes) -> bool:
 
 
 def decode_deadline(data: bytes) -> int:
-    """Return the expiry time of an encoded record; 0, without decoding the value, if it has no expiry."""
+    """Return the expiry time of an encoded record without decoding its value; 0 if it has none."""
     if len(data) >= _REVISION.size and not _REVISION.unpack_from(data)[1] & _EXPIRES:
         return 0
-    return deadline_of(decode_record(data))
+    return _deadline(data)
+
+
+def _deadline(data: bytes) -> int:
+    if len(data) < _REVISION.size + _DEADLINE.size:
+        raise LocalFault(f"a record of {len(data)} bytes has no deadline")
+    deadline: int = _DEADLINE.unpack_from(data, _REVISION.size)[0]
+    if deadline > _NUMBER_MAX:
+        raise LocalFault(f"a record has the deadline {deadline}")
+    return deadline

@@ -1,7 +1,7 @@
 """The records of a node as they were at one moment, for one long read (rule R6).
 
 A view has a snapshot of the disk, and a shallow copy of the changes that were not on disk then. It shares
-their cells with the node, which gives it a copy before it modifies one (`CachedStore._preserve`).
+their cells with the node, which gives it a copy before it modifies one (`cached_store._preserve`).
 """
 
 from __future__ import annotations
@@ -12,7 +12,8 @@ from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.key_encoding import Range
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.records import VALUE, Record
+from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of, with_value
+from balsadb.kv.store.stubs import is_stub
 from balsadb.kv.store.work_meter import UNIT_BYTES
 
 CACHE_BYTES: Final = 1024 * 1024
@@ -24,7 +25,9 @@ _COPIED_SHARE: Final = 8
 
 
 def _copied(cell: Cell | None) -> Record | None:
-    return None if cell is None else cell.copy().stored()
+    if cell is None:
+        return None
+    return cell.stored() if is_stub(cell.value) else cell.copy().stored()
 
 
 class StoreView(CachedStore):
@@ -49,22 +52,29 @@ class StoreView(CachedStore):
         live.views.append(self.buffer.changes)
 
     def peek(self, key: bytes) -> Cell | None:
-        """Like `cell`."""
-        return self.cell(key)
+        """Like `shallow`."""
+        return self.shallow(key)
 
     def load(self, keys: list[bytes]) -> None:
         """Do nothing, since a snapshot is read key by key anyway."""
 
-    def _fetch(self, key: bytes) -> Cell | None:
+    def _fetch(self, key: bytes, is_whole: bool = True) -> Cell | None:
         if key in self.buffer.changes:
             record = _copied(self.buffer.changes[key])
+            if is_whole and record is not None and is_stub(record[VALUE]):
+                stored = self._read(key)
+                assert stored is not None
+                record = with_value(record, stored[VALUE])
         elif self._may_ask_node(key):
             left = self._live.meter.left
-            record = _copied(self._live.cell(key))
+            record = _copied(self._live.cell(key) if is_whole else self._live.shallow(key))
             self.meter.left -= left - self._live.meter.left  # a disk read is this view's work
             self._live.meter.left = left
         else:
-            record = self._read(key)
+            record = self._read(key, is_whole)
+        if record is not None and is_stub(record[VALUE]):
+            self.meter.add(1)
+            return Cell(record[VALUE], record[INDEX], record[POSITION], deadline_of(record), 0)
         size = 0 if record is None else len(record[VALUE])
         self.loaded_bytes += size
         self.meter.add(1 + size // UNIT_BYTES)

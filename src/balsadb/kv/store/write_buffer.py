@@ -6,9 +6,11 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from balsadb.errors import InvariantError
+from balsadb.kv.protocol.features import Features
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.changed_keys import Layer
-from balsadb.kv.store.checkpoint import Checkpoint
+from balsadb.kv.store.checkpoint import Checkpoint, LargeChanges
+from balsadb.kv.store.headers import HEADER_BYTES
 from balsadb.kv.store.key_encoding import Range
 from balsadb.kv.store.metadata import StateMetadata
 
@@ -17,9 +19,14 @@ if TYPE_CHECKING:
 
 
 class WriteBuffer:
-    """The changes for the next checkpoint, and the unwritten checkpoints. Their keys are never evicted."""
+    """The changes for the next checkpoint, and the unwritten checkpoints.
+
+    Their records are never evicted. Only a record with a stub is not in the `RecordTable`.
+    """
 
     def __init__(self) -> None:
+        self.features = Features()
+        """Says which values are large. Shared with the keyspaces on this store."""
         self.checkpoints: deque[Checkpoint] = deque()
         """Checkpoints that are created but not yet written to disk, oldest first."""
         self.pinned_bytes = 0
@@ -41,6 +48,7 @@ class WriteBuffer:
         """Keys in `changes` that were counted as new without checking the disk (`kv.store.key_count`)."""
         self.unchecked_ttls: set[bytes] = set()
         """Keys in `changes` that were overwritten without knowing whether they had a TTL."""
+        self.large = LargeChanges()
         self.changed_bytes = 0
         """Bytes of keys and values written since the last checkpoint."""
         self.discarded_bytes = 0
@@ -62,6 +70,20 @@ class WriteBuffer:
         self.pinned_bytes = self.pending_clears = 0
         self._start_epoch()
 
+    def add_stub(self, key: bytes, cell: Cell) -> None:
+        """Buffer a new revision and expiry time of a key whose large value stays on disk."""
+        self.changes[key] = cell
+        self.large.stubs[key] = cell
+        self.changed_bytes += len(key) + HEADER_BYTES
+
+    def stub(self, key: bytes) -> Cell | None:
+        """Return the unwritten record of a key that is not in the `RecordTable`, if it has one."""
+        found = self.large.stubs.get(key)
+        if found is None:
+            for checkpoint in self.checkpoints:
+                found = checkpoint.large.stubs.get(key, found)
+        return found
+
     def pin(self, size: int) -> None:
         """Move `size` bytes of a changed page from the next checkpoint's size to the cache's memory use.
 
@@ -75,6 +97,7 @@ class WriteBuffer:
         """Drop the buffered changes, and make the next checkpoint delete all keys."""
         self.changes, self.blind, self.unchecked_ttls, self.dropped = {}, set(), set(), []
         self._layer = Layer(self.changes)
+        self.large = LargeChanges()
         self.pending_clears += not self.cleared
         self.cleared = self.needs_fingerprints = True
 
@@ -92,6 +115,8 @@ class WriteBuffer:
         )
         checkpoint.layer, checkpoint.pinned_bytes = self._layer, self._epoch_pinned_bytes
         checkpoint.unchecked_ttls = self.unchecked_ttls
+        checkpoint.large = self.large
+        checkpoint.inline_bytes = self.features.inline_bytes
         self.checkpoints.append(checkpoint)
         self._start_epoch()
         return checkpoint

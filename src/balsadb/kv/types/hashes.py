@@ -14,6 +14,7 @@ from typing import Any, Final, TypeAlias
 
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.pages import HASH, Collection, Value, empty_leaf
+from balsadb.kv.store.stubs import CollectionStub
 from balsadb.kv.types.btree import ABSENT, Tree, show_items
 
 FIELDS: Final = 0
@@ -154,3 +155,8 @@ class Hash:
 def has_deadlines(value: Value) -> bool:
     """Tell whether a value is a hash in which any field has ever had a TTL."""
     return isinstance(value, Collection) and value.kind == HASH and len(value.roots) > DEADLINES
+
+
+def is_stub_with_deadlines(value: Value) -> bool:
+    """Tell whether a value is the stub of a hash in which any field has ever had a TTL."""
+    return isinstance(value, CollectionStub) and value.kind == HASH and value.trees > DEADLINES

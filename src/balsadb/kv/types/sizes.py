@@ -25,9 +25,9 @@ _LOOKS_A_LEAF: Final = 16
 
 def size_of(space: RecordSpace, collection: Collection, leaves: int) -> int:
     """Return the size of a collection in bytes. An estimate reads at most about `leaves` leaves."""
+    if (known := collection.total_bytes()) != UNKNOWN:
+        return known
     besides = collection.size - sum(root.size - PAGE_BYTES for root in collection.roots)
-    if collection.item_bytes != UNKNOWN:
-        return besides + collection.item_bytes
     sampler = _Sampler(space, collection)
     leaves = min(max(leaves, LEAVES_MIN), LEAVES_MAX)
     share = max(1, leaves // max(1, sum(isinstance(root, Branch) for root in collection.roots)))

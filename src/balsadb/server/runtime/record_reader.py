@@ -8,6 +8,7 @@ from balsadb.kv.commands.needs import Need
 from balsadb.kv.store.expiry_index import REFILL_ENTRIES
 from balsadb.kv.store.headers import CACHED_BYTES_MAX, header_of
 from balsadb.kv.store.records import VALUE, Record
+from balsadb.kv.store.stubs import is_stub
 from balsadb.replica.applying.prefetch import Prefetch
 from balsadb.storage.state.reading import KEYS_AT_ONCE
 
@@ -15,6 +16,8 @@ SHORT_KEYS_MAX: Final = 64
 """Maximum number of keys in a short prefetch: about a millisecond of reads from the OS page cache."""
 _HEADER: Final = Need.HEADER
 _VALUE: Final = Need.VALUE
+_INLINE: Final[tuple[Need, ...]] = Need.VALUE, Need.SHALLOW
+"""The needs that include a value which is stored in its key's record."""
 
 
 def is_short(prefetch: Prefetch) -> bool:
@@ -25,17 +28,30 @@ def is_short(prefetch: Prefetch) -> bool:
 def read_some(prefetch: Prefetch, records: list[Record | None]) -> bool:
     """Append a few more records of `prefetch` to `records`; return True if done or at its byte limit."""
     keys = prefetch.keys[len(records) : len(records) + KEYS_AT_ONCE]
-    if prefetch.room <= 0 and keys and prefetch.needs[keys[0]] is _VALUE:
+    if prefetch.room <= 0 and keys and prefetch.needs[keys[0]] in _INLINE:
         return True
-    for key, record in zip(keys, prefetch.base.get_many(keys), strict=True):
-        if record is not None:
+    for key, record in zip(keys, _read(prefetch, keys), strict=True):
+        if record is not None and not is_stub(record[VALUE]):
             need, size = prefetch.needs[key], len(record[VALUE])
-            if need is _VALUE or (prefetch.room > 0 and (need is not _HEADER or size <= CACHED_BYTES_MAX)):
+            if need in _INLINE or (prefetch.room > 0 and (need is not _HEADER or size <= CACHED_BYTES_MAX)):
                 prefetch.room -= size
             else:
                 record = header_of(record)
         records.append(record)
     return len(records) == len(prefetch.keys)
+
+
+def _read(prefetch: Prefetch, keys: list[bytes]) -> list[Record | None]:
+    """Return the records of keys, with stubs for the separate values that are not needed."""
+    whole = [key for key in keys if prefetch.needs[key] is _VALUE]
+    if len(whole) == len(keys):
+        return prefetch.base.get_many(keys)
+    if not whole:
+        return prefetch.base.get_shallow(keys)
+    others = [key for key in keys if key not in whole]
+    records = prefetch.base.get_many(whole) + prefetch.base.get_shallow(others)
+    found = dict(zip(whole + others, records, strict=True))
+    return [found[key] for key in keys]
 
 
 def read_rest(prefetch: Prefetch, records: list[Record | None]) -> list[Record | None]:

@@ -120,15 +120,16 @@ def _describe(name: str, data: bytes) -> StateFile:
 
 def _encode(base: MemoryBackend) -> bytes:
     tables = base.records, sorted(base.expiry_index), base.stored_sessions, base.stored_parts
-    return msgspec.msgpack.encode((*tables, base.data))
+    return msgspec.msgpack.encode((*tables, base.values, base.data))
 
 
 def _decode(data: bytes) -> MemoryBackend:
     base = MemoryBackend()
     content = msgspec.msgpack.decode(data, type=_Content)
-    records, expiry_entries, base.stored_sessions, base.stored_parts, base.data = content
+    records, expiry_entries, base.stored_sessions, base.stored_parts, base.values, base.data = content
     base.records, base.expiry_index = records, set(expiry_entries)
     return base
 
 
-_Content = tuple[dict[bytes, bytes], list[bytes], dict[bytes, bytes], dict[bytes, bytes], bytes]
+_Table = dict[bytes, bytes]
+_Content = tuple[_Table, list[bytes], _Table, _Table, _Table, bytes]

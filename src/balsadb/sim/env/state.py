@@ -31,6 +31,7 @@ class SimulatedStore:
         self.slice, self.last_key, self.expiry_entries = base.slice, base.last_key, base.expiry_entries
         self.sorted_items, self.sessions, self.batch = base.sorted_items, base.sessions, base.batch
         self.parts, self.view, self.open_views = base.parts, base.view, 0
+        self.get_shallow = base.get_shallow
         self._state = state
 
     @property
@@ -46,12 +47,14 @@ class SimulatedStore:
     def write(self, batch: MemoryBatch) -> int:
         """Write a checkpoint durably and return its size in bytes. Raises StorageError on a disk fault."""
         self._state.write(self.base, batch)
-        return sum(len(record or b"") for _, record in batch.changes)
+        return sum(len(record or b"") for _, record in [*batch.changes, *batch.values])
 
     def close(self) -> None:
         """Close the store, so that further reads fail."""
         vars(self).update(
-            dict.fromkeys(("get", "get_many", "get_deadlines", "slice", "expiry_entries"), _closed)
+            dict.fromkeys(
+                ("get", "get_many", "get_shallow", "get_deadlines", "slice", "expiry_entries"), _closed
+            )
         )
 
 

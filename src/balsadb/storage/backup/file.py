@@ -35,6 +35,7 @@ from balsadb.kv.store.records import (
     RECORDS_VERSION_WITHOUT_TRANSPARENT,
     RECORDS_VERSION_WITHOUT_TYPES,
     decode_record,
+    holds_stub,
 )
 from balsadb.lua import Kept
 from balsadb.raft.ancestry import limit_ancestors
@@ -369,7 +370,7 @@ class BackupReader:
         for key, value in pairs:
             if key <= last:
                 raise self._damage(start, f"key {key[:40]!r} follows {last[:40]!r}")
-            if not is_record(key):
+            if not is_record(key) or holds_stub(value):
                 raise self._damage(start, f"what {key[:40]!r} stands for is unknown")
             try:
                 revision = decode_record(value)[1]

@@ -22,9 +22,12 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import DataError, StorageError, UsageError
+from balsadb.kv.protocol.features import features_at
 from balsadb.kv.store.expiry_index import make_expiry_entry
+from balsadb.kv.store.key_encoding import is_key
+from balsadb.kv.store.large_values import encode_stub
 from balsadb.kv.store.metadata import StateMetadata, encode_metadata, version_of
-from balsadb.kv.store.records import VALUE, deadline_of, decode_record
+from balsadb.kv.store.records import VALUE, deadline_of, decode_record, value_offset
 from balsadb.kv.types.hashes import has_deadlines
 from balsadb.raft.types import NodeId
 from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX
@@ -215,6 +218,7 @@ def fill(path: str, backup: str, summary: Summary, metadata: StateMetadata, seco
     Returns a checksum of the records.
     """
     checksum = 0
+    inline_bytes = features_at(metadata.level).inline_bytes
     store = StateStore(path)
     try:
         with open_backup(backup, seconds) as file:
@@ -224,8 +228,12 @@ def fill(path: str, backup: str, summary: Summary, metadata: StateMetadata, seco
                 checksum = _checksum(pairs, checksum)
                 for stored, record in pairs:
                     name = stored_name(stored)
-                    checkpoint.put(name, record)
                     decoded = decode_record(record)
+                    start = value_offset(record)
+                    if min(len(record) - start, len(decoded[VALUE])) > inline_bytes and is_key(name):
+                        checkpoint.put_large(name, encode_stub(decoded), record[start:])
+                    else:
+                        checkpoint.put(name, record)
                     if deadline_ms := deadline_of(decoded):
                         checkpoint.set_expiry_entry(make_expiry_entry(deadline_ms, name), True)
                     # A hash with field TTLs gets an expiry index entry that is already due. Processing that

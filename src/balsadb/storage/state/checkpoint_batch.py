@@ -5,6 +5,7 @@ The event loop builds the batches a little at a time, and a worker thread writes
 
 Keys on disk begin with a byte that says what they are:
 
+    c<...>   a large value, under the RocksDB key of its record. These sort first, so no scan runs into them
     d<key>   a record of database 0: revision, expiry time if there is one, value
     e<name>  a record of another database, or a page of a collection: its storage key without the prefix
              (`kv.store.key_encoding`)
@@ -23,6 +24,7 @@ from rocksdict import WriteBatch
 
 from balsadb.kv.store.key_encoding import FIRST_OTHER, NAMED, Range, quoted, unquoted
 
+LARGE_VALUE: Final = b"c"
 RECORD: Final = b"d"
 NAMED_RECORD: Final = b"e"
 RECORDS_END: Final = b"f"
@@ -47,6 +49,11 @@ def stored_key(name: bytes) -> bytes:
     return NAMED_RECORD + name[len(NAMED) :] if name >= NAMED else RECORD + unquoted(name)
 
 
+def value_key(name: bytes) -> bytes:
+    """Return the RocksDB key of the separate value of a storage key."""
+    return LARGE_VALUE + stored_key(name)
+
+
 def stored_name(key: bytes) -> bytes:
     """Return a record's storage key, given its RocksDB key."""
     return NAMED + key[1:] if key.startswith(NAMED_RECORD) else quoted(key[1:])
@@ -55,12 +62,14 @@ def stored_name(key: bytes) -> bytes:
 class CheckpointBatch:
     """The content of one checkpoint."""
 
-    __slots__ = ("_into", "_left", "longest", "parts", "size")
+    __slots__ = ("_into", "_left", "kept", "longest", "parts", "size")
 
     def __init__(self) -> None:
         """Start an empty checkpoint."""
         self.parts: list[WriteBatch] = []
         """The write batches, in the order in which they must be written."""
+        self.kept: list[bytes] = []
+        """The storage keys of `keep_value`."""
         self.size = 0
         """Approximate total size in bytes."""
         self.longest = 0
@@ -92,6 +101,25 @@ class CheckpointBatch:
         """Set a key to an encoded record."""
         self._into[stored_key(key)] = record
         self._count(len(record))
+
+    def put_large(self, key: bytes, stub: bytes, value: bytes) -> None:
+        """Set a key to an encoded record with a stub, and store its value separately."""
+        self._into[value_key(key)] = value  # in one write batch, so that a reader sees both or neither
+        self._into[stored_key(key)] = stub
+        self._count(len(stub) + len(value))
+
+    def keep_value(self, key: bytes) -> None:
+        """Store separately the value that a key had before this batch, if that is still in its record."""
+        self.kept.append(key)
+
+    def remove_value(self, key: bytes) -> None:
+        """Delete a key's separate value if it has one."""
+        del self._into[value_key(key)]
+        self._count(0)
+
+    def drop_values(self, names: Range) -> None:
+        """Delete the separate values of a range of storage keys, including those added so far."""
+        self._into.delete_range(value_key(names[0]), value_key(names[1]))
 
     def remove(self, key: bytes) -> None:
         """Delete a key, whether or not it exists."""

@@ -10,7 +10,8 @@ from rocksdict import RdictIter, Snapshot
 
 from balsadb.errors import LocalFault
 from balsadb.kv.protocol.errors import ViewClosed
-from balsadb.kv.store.key_encoding import Range
+from balsadb.kv.store.key_encoding import Range, is_key, is_page
+from balsadb.kv.store.large_values import joined_records, with_values
 from balsadb.kv.store.patches import read_records, whole_records
 from balsadb.kv.store.records import Record, decode_deadline, decode_record
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
@@ -27,6 +28,7 @@ from balsadb.storage.state.checkpoint_batch import (
     SESSIONS_END,
     stored_key,
     stored_name,
+    value_key,
 )
 
 KEYS_AT_ONCE = 8
@@ -44,6 +46,11 @@ def is_record(key: bytes) -> bool:
     return key.startswith((RECORD, NAMED_RECORD))
 
 
+def _named(stored: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+    for key, data in stored:
+        yield stored_name(key), data
+
+
 class StateReader:
     """The read operations on a state, built on a subclass's point lookups and iterators."""
 
@@ -51,20 +58,31 @@ class StateReader:
         self.path = path
         self._name = name
 
-    def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """Return the encoded record of each storage key, or None."""
+    def _lookup(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """Return what each RocksDB key holds, or None, all as of one moment."""
         raise NotImplementedError
 
     def _cursor(self, for_range: bool = False) -> RdictIter:
         """Return a RocksDB iterator. With `for_range`, it keeps its position during other reads."""
         raise NotImplementedError
 
-    def get(self, key: bytes, /) -> Record | None:
-        """Return the record of a key, or None."""
-        return self.get_many([key])[0]
+    def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        return self._lookup([stored_key(key) for key in keys])
+
+    def _find_both(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        return self._lookup([stored_key(key) for key in keys] + [value_key(key) for key in keys])
+
+    def get(self, key: bytes, is_whole: bool = True, /) -> Record | None:
+        """Return the record of a key, or None. Unless `is_whole`, a separate value is left as a stub."""
+        records = read_records([key], self._find)
+        return with_values([key], records, self._find_both)[0] if is_whole else records[0]
 
     def get_many(self, keys: Sequence[bytes]) -> list[Record | None]:
-        """Return the records of `keys`, in the same order. The lookup releases the GIL (rule R5)."""
+        """Return the record of each key, or None. The lookup releases the GIL (rule R5)."""
+        return with_values(keys, read_records(keys, self._find), self._find_both)
+
+    def get_shallow(self, keys: Sequence[bytes]) -> list[Record | None]:
+        """Like `get_many`, but return stubs for the values that are stored separately."""
         return read_records(keys, self._find)
 
     def get_deadlines(self, keys: Sequence[bytes]) -> list[int | None]:
@@ -76,19 +94,18 @@ class StateReader:
         ]
 
     def sorted_items(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, Record]]:
-        """Yield all records in key order, as of the start of the iteration."""
-        for name, data in self._records(meter):
+        """Yield all records in key order. One that a checkpoint changes meanwhile may be old or new."""
+        for name, data in self._whole_records(RECORD, RECORDS_END, meter):
             yield name, decode_record(data)
 
-    def _records(self, meter: WorkMeter | None = None) -> Iterator[tuple[bytes, bytes]]:
-        return whole_records(
-            (stored_name(key), data) for key, data in self._range(RECORD, RECORDS_END, meter)
-        )
+    def _whole_records(
+        self, first: bytes, end: bytes, meter: WorkMeter | None = None
+    ) -> Iterator[tuple[bytes, bytes]]:
+        return whole_records(joined_records(_named(self._range(first, end, meter)), self._find_both))
 
     def records_within(self, names: Range) -> Iterator[tuple[bytes, bytes]]:
         """Yield the encoded records of a range with their storage keys, in key order."""
-        stored = self._range(stored_key(names[0]), stored_key(names[1]))
-        return whole_records((stored_name(key), data) for key, data in stored)
+        return self._whole_records(stored_key(names[0]), stored_key(names[1]))
 
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield the id and the encoded data of each session."""
@@ -120,23 +137,26 @@ class StateReader:
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
         """Return up to `count` keys from `start` on, and the key at which to continue (None at the end).
 
-        Each key is paired with its expiry time, which is 0 if it has none.
+        Each key is paired with its expiry time, which is 0 if it has none. A slice of user keys ends before
+        the pages that follow them, which may be large.
         """
         found: list[tuple[bytes, int]] = []
         cursor = self._cursor()
         cursor.seek(stored_key(start))
+        is_for_keys = is_key(start)
         size = 0
         then: bytes | None = None
         while cursor.valid():
             key = cursor.key()
             if key >= RECORDS_END:
                 break
-            if len(found) == count or size > SLICE_BYTES:
-                then = stored_name(key)
+            name = stored_name(key)
+            if len(found) == count or size > SLICE_BYTES or (is_for_keys and is_page(name)):
+                then = name
                 break
             record = cursor.value()
             size += len(key) + len(record)
-            found.append((stored_name(key), decode_deadline(record)))
+            found.append((name, decode_deadline(record)))
             cursor.next()
         self._do("read", cursor.status)
         return found, then
@@ -170,7 +190,7 @@ class StateReader:
 
         Sessions and metadata are left out: they must not pass to a cluster restored from a backup (rule M4).
         """
-        return ((stored_key(name), data) for name, data in self._records())
+        return ((stored_key(name), data) for name, data in self._whole_records(RECORD, RECORDS_END))
 
     def _do(self, what: str, work: Callable[[], _T]) -> _T:
         """Run a RocksDB operation, and translate a failure into an error for the operator."""
@@ -207,13 +227,13 @@ class StateView(StateReader):
             self._opened()
             yield item
 
-    def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
+    def _lookup(self, keys: Sequence[bytes]) -> list[bytes | None]:
         # An iterator would not do: a seek uses no Bloom filter, and reads a block of every level.
         snapshot = self._opened()[2]
         found: list[bytes | None] = []
         for key in keys:
             try:
-                found.append(snapshot[stored_key(key)])
+                found.append(snapshot[key])
             except Exception as error:
                 if str(error) != NOT_FOUND:
                     raise self._refusal("read", error) from error

@@ -20,7 +20,7 @@ import resource
 import shutil
 import threading
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from typing import NamedTuple
 from weakref import WeakSet
@@ -39,8 +39,10 @@ from rocksdict import (
 
 from balsadb.errors import DataError
 from balsadb.kv.store.key_encoding import is_page
+from balsadb.kv.store.large_values import inline_value, with_values
 from balsadb.kv.store.metadata import StateMetadata, decode_metadata
-from balsadb.kv.store.records import Record, decode_record
+from balsadb.kv.store.records import VALUE, Record, decode_record
+from balsadb.kv.store.stubs import is_stub
 from balsadb.raft.types import Index
 from balsadb.storage.io.failures import STATE_REMEDY, failure
 from balsadb.storage.io.files import Files, free_bytes
@@ -50,9 +52,10 @@ from balsadb.storage.state.checkpoint_batch import (
     METADATA,
     CheckpointBatch,
     stored_key,
+    value_key,
 )
 from balsadb.storage.state.links import TABLE, link_state
-from balsadb.storage.state.reading import StateReader, StateView
+from balsadb.storage.state.reading import KEYS_AT_ONCE, StateReader, StateView
 from balsadb.storage.state.usage import Usage, measure, measure_from
 
 POINTER = "CURRENT"
@@ -224,7 +227,7 @@ class StateStore(StateReader):
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(f"{path}/{NEXT_CHECKPOINT}")
             self._do("open", lambda: self._database.set_options(EARLY_BLOCK_END))
-        self.has_long_records = self._has_large_file()
+        self.has_long_records = _has_large_file(self._database)
         """True if a record may be so long that reading it takes as long as an election timeout."""
         self._is_index_exact = False
         if self.has_long_records and not read_only:
@@ -240,16 +243,19 @@ class StateStore(StateReader):
 
     # ------------------------------------------------------------------ reads
 
-    def get(self, key: bytes, /) -> Record | None:
-        """Return the record of a key, or None."""
+    def get(self, key: bytes, is_whole: bool = True, /) -> Record | None:
+        """Return the record of a key, or None. Unless `is_whole`, a separate value is left as a stub."""
         if is_page(key):
             return self.get_many([key])[0]
         data = self._do("read", lambda: self._database.get(stored_key(key)))
-        return None if data is None else decode_record(data)
+        record = None if data is None else decode_record(data)
+        if is_whole and record is not None and is_stub(record[VALUE]):
+            return with_values([key], [record], self._find_both)[0]
+        return record
 
-    def _find(self, keys: Sequence[bytes]) -> list[bytes | None]:
+    def _lookup(self, keys: Sequence[bytes]) -> list[bytes | None]:
         found: list[bytes | None] | None
-        found = self._do("read", lambda: self._database.get([stored_key(key) for key in keys]))
+        found = self._do("read", lambda: self._database.get(list(keys)))
         return found or []
 
     def _cursor(self, for_range: bool = False) -> RdictIter:
@@ -289,12 +295,13 @@ class StateStore(StateReader):
         checkpoint. Raises LocalFault, after which nothing more can be written.
         """
         with self._writing:
+            parts = _separated(self._find, checkpoint) + checkpoint.parts
             self._whole = False
             _keep_alive(self._database)
             try:
                 if checkpoint.longest > LONG_RECORD_BYTES:
                     self._make_index_exact()
-                for part in checkpoint.parts:
+                for part in parts:
                     self._take(part)
                     time.sleep(PART_REST_SECONDS)  # let other threads take the GIL
                 if self._writeback is not None:
@@ -304,7 +311,7 @@ class StateStore(StateReader):
                 raise self._refusal("write", error) from error
             _keep_alive(self._database, no_longer=True)
             self._whole = True
-        self.has_long_records = self._has_large_file()
+        self.has_long_records = _has_large_file(self._database)
         _lower_thread_priority()
         if self._writeback is not None:
             self._writeback.look()
@@ -324,9 +331,6 @@ class StateStore(StateReader):
         if not self._is_index_exact:
             self._database.set_options(EXACT_INDEX)
             self._is_index_exact = True
-
-    def _has_large_file(self) -> bool:
-        return any(int(file["size"]) > LARGE_FILE_BYTES for file in self._database.live_files())
 
     def is_writing(self) -> bool:
         """Tell whether a checkpoint is being written, or a compaction is running or pending."""
@@ -377,20 +381,13 @@ class StateStore(StateReader):
                 raise failure("copy the state to", path, error) from error
             try:
                 copy = StateStore(path, read_only=True)
-                copy._remove_others()
+                _remove_others(copy._database, path)
                 return copy
             except DataError:
                 if attempt == COPIES_TRIED:
                     raise
                 shutil.rmtree(path)
         raise AssertionError("unreachable")
-
-    def _remove_others(self) -> None:
-        """Remove the SST files that the manifest does not list: unfinished or already compacted ones."""
-        ours = {str(file["name"]).lstrip("/") for file in self._database.live_files()}
-        for name in os.listdir(self.path):
-            if name.endswith(TABLE) and name not in ours:
-                os.unlink(f"{self.path}/{name}")
 
     def close(self) -> None:
         """Close the store. Call in a worker thread, since RocksDB waits for its background threads."""
@@ -416,6 +413,21 @@ class StateStore(StateReader):
         """
         values = {name: self._database.property_int_value(f"rocksdb.{name}") for name in names}
         return {name: value for name, value in values.items() if value is not None}
+
+
+def _separated(
+    find: Callable[[Sequence[bytes]], list[bytes | None]], checkpoint: CheckpointBatch
+) -> list[WriteBatch]:
+    """Return the writes that move a checkpoint's kept values out of the records that still hold them."""
+    parts = []
+    for start in range(0, len(checkpoint.kept), KEYS_AT_ONCE):
+        keys = checkpoint.kept[start : start + KEYS_AT_ONCE]
+        for key, data in zip(keys, find(keys), strict=True):
+            if (value := inline_value(data)) is not None:
+                parts.append(WriteBatch(raw_mode=True))
+                parts[-1][value_key(key)] = value
+                checkpoint.size += len(value)
+    return parts
 
 
 def _keep_alive(database: Rdict, *, no_longer: bool = False) -> None:
@@ -576,3 +588,15 @@ class StateDirectory:
         for name in self._files.list(self.path):
             if name.isdigit() and name != current:
                 shutil.rmtree(f"{self.path}/{name}", ignore_errors=True)
+
+
+def _has_large_file(database: Rdict) -> bool:
+    return any(int(file["size"]) > LARGE_FILE_BYTES for file in database.live_files())
+
+
+def _remove_others(database: Rdict, path: str) -> None:
+    """Remove the SST files that the manifest does not list: unfinished or already compacted ones."""
+    ours = {str(file["name"]).lstrip("/") for file in database.live_files()}
+    for name in os.listdir(path):
+        if name.endswith(TABLE) and name not in ours:
+            os.unlink(f"{path}/{name}")
