@@ -36,6 +36,8 @@ class Effects:
     """Lines that scripts passed to `redis.log`, as (level, line), to be written to the event log."""
     incidents: tuple[Incident, ...] = ()
     """Command failures, state divergences and repairs, to be written to the event log."""
+    reconfigured = False
+    """True if the latest or the applied configuration has changed, or this node was removed."""
     rolled_back = False
     """True if the state was rolled back to its newest checkpoint, which emptied the cache."""
     touched: Sequence[Touched] = ()

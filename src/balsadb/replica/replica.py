@@ -12,7 +12,7 @@ from balsadb.kv.store.checkpoint import Backend, Checkpoint
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.records import Record
 from balsadb.raft.node import Node, Role
-from balsadb.raft.ready import Fetch, Ready
+from balsadb.raft.ready import Fetch
 from balsadb.raft.types import NO_NODE, Configuration, Entry, Index, NodeId
 from balsadb.replica.applying.checkpoints import Checkpoints
 from balsadb.replica.applying.executor import Executor
@@ -21,13 +21,14 @@ from balsadb.replica.applying.prefetch import Prefetch, Prefetcher
 from balsadb.replica.applying.responder import Responder
 from balsadb.replica.applying.turn import Turn
 from balsadb.replica.batching.applying import ApplyBatching
-from balsadb.replica.batching.wait import Wait
 from balsadb.replica.cluster.contact import Contact
 from balsadb.replica.cluster.disk import DiskPace, leave_slow_disk
 from balsadb.replica.cluster.membership import Membership
 from balsadb.replica.effects import Effects
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.messages import ApplyReport, KeyUses, PeerMessage, SubscriberReport
+from balsadb.replica.pipeline import Pipeline
+from balsadb.replica.raft_output import RaftOutput
 from balsadb.replica.reads.long_reads import LongReads
 from balsadb.replica.reads.read_job import ReadContext
 from balsadb.replica.reads.runner import ReadRunner
@@ -54,8 +55,6 @@ from balsadb.replica.writes.pacer import Pacer
 WAITING_MS: Final = 1_000
 """For this long after its last subscribed, tracking or blocked client is gone, a node still asks the leader
 to announce each commit at once (rule P7), because most clients soon block again."""
-READY_ROUNDS_MAX: Final = 16
-"""Rounds of Raft `Ready` processing per turn, after which the replica yields to the event loop."""
 
 
 class Replica:
@@ -138,12 +137,29 @@ class Replica:
             gate,
             checksums,
         )
-        self._runner = ReadRunner(
+        runner = ReadRunner(
             machine, status, turn, options, queues, prefetcher, long_reads, self._own_entries, repair
         )
-        queues.all.append(self._runner)
+        queues.all.append(runner)
         self._intake = Intake(
             node, machine, status, options, self._deadlines, queues, membership, self.contact, repair, room
+        )
+        self.pipeline = Pipeline(
+            node,
+            machine,
+            status,
+            turn,
+            queues,
+            gate,
+            repair,
+            self._own_entries,
+            self._evictor,
+            self._intake,
+            self._applying,
+            self._executor,
+            checkpoints,
+            runner,
+            RaftOutput(queues, self._deadlines, self.disk, checkpoints, room, self._applying, repair),
         )
         self._observed = machine.observed
         self._listened = False
@@ -216,16 +232,8 @@ class Replica:
 
     @property
     def has_work(self) -> bool:
-        """Tell whether a turn with an idle disk would do anything. Cheap, and True when in doubt."""
-        return (
-            self.node.has_ready(True, self._takes_committed())
-            or self._status.is_busy
-            or len(self._executor.handed) > 0
-            or len(self.requests.finished) > 0
-            or self.queues.have_work()
-            or self.repair.has_work
-            or self._checkpoints.urgent
-        )
+        """Tell whether a turn would do anything. Cheap, and True when in doubt."""
+        return self.pipeline.has_work()
 
     @property
     def depths(self) -> dict[str, int]:
@@ -439,165 +447,15 @@ class Replica:
         """
         self._deadlines.now_ms = now_ms
         self.wall_ms = wall_ms
-        machine = self.machine
         self.node.tell_time(wall_ms, now_ms)
         effects = Effects(self.requests.finished)
         self._turn.begin(effects, now_ms)
-        acknowledges, applied_index = disk_idle and self._applying.waits, machine.applied_index
-        if self._status.is_busy:
-            self._resume()
-        rounds = 1
-        while self._run_round(effects, disk_idle and effects.write is None):
-            if (rounds := rounds + 1) > READY_ROUNDS_MAX:
-                effects.again = True
-                break
-        if self.long_reads.jobs or self.long_reads.share.is_contended:
-            self._runner.advance_heavy_reads(self.queues.have_in_flight(self._may_apply_later))
-            may_freeze = self._checkpoints.wanted and machine.applied_index <= self.node.durable_index
-            if may_freeze and not self._executor.handed:
-                self._executor.freeze()
-        if acknowledges:
-            self._applying.waits, effects.again = False, True
-        elif machine.applied_index > applied_index:
-            self._applying.applied(self._turn.spent_bytes, self._may_apply_later)
+        self.pipeline.run(effects, disk_idle)
         self._complete(effects)
         return effects
 
-    def _run_round(self, effects: Effects, disk_idle: bool) -> bool:
-        """Pass requests to Raft, apply, and take Raft's output; tell whether another round is needed."""
-        node = self.node
-        machine = self.machine
-        executor = self._executor
-        status = self._status
-        self.gate.follow()
-        if self.repair.has_work or not status.is_idle:
-            self._recover(effects)
-        before = machine.applied_index
-        if before == 1 and not status.is_busy:
-            self._own_entries.begin_cluster()
-        evicts = self._observed.uses is not None or len(machine.state.settings.memory.pools) > 0
-        if evicts and status.is_usable:
-            self._evictor.turn(effects)
-        if self.requests.count or self.requests.has_gaps or self.queues.large.waiting:
-            self._intake.pass_on(disk_idle)
-        if executor.handed:
-            if not self._applying.waits:
-                executor.apply()
-        elif self._checkpoints.urgent:
-            executor.freeze()
-        has_applied = machine.applied_index > before
-        if has_applied or self.requests.due:
-            self._answer_reads()
-        if evicts and status.is_usable:
-            self._evictor.turn(effects)
-        take_committed = self._takes_committed()
-        if not node.has_ready(disk_idle, take_committed):
-            return self._has_more(has_applied, False)
-        ready = node.ready(disk_idle, take_committed)
-        is_news = self._take(ready, effects)
-        if ready.committed:
-            executor.handed.extend(ready.committed)
-            if effects.messages or effects.write is not None:
-                # Start the network and disk I/O first, since applying may take a millisecond.
-                effects.again = True
-                self._applying.handed(effects.write is not None and self._may_apply_later)
-                self.requests.due.extend(self.queues.reads.runnable(machine.applied_index))
-                return False
-            executor.apply()
-        elif not is_news:
-            return self._has_more(has_applied, False)
-        self._answer_reads()
-        return evicts or self._has_more(machine.applied_index > before, True)
-
-    def _takes_committed(self) -> bool:
-        """Tell whether Raft may hand out committed entries now."""
-        if self._applying.room > 0 and not self.requests.count:
-            log = self.node.log
-            if log.commit_index < log.last_index:
-                return False
-        return not (self._executor.handed or self._status.is_installing or self.node.core.stateless)
-
-    def _has_more(self, has_applied: bool, is_news: bool) -> bool:
-        """Tell whether another round has work. `is_news` says that requests may have moved on in this one."""
-        queues = self.queues
-        requests = self.requests
-        if has_applied or is_news:
-            # Commands may have queued behind a payload that was just applied, and no other event may come.
-            if (
-                queues.have_work()
-                or queues.large.waiting
-                or self.node.has_ready(False, self._takes_committed())
-            ):
-                return True
-            if self._status.is_broken or self._checkpoints.urgent or self.machine.applied_index == 1:
-                return True
-            return self.repair.has_work and not self._status.is_busy
-        return (
-            len(requests.ready_backlogs) > 0
-            or requests.has_gaps
-            or (self.gate.changed and not self._status.is_busy)
-        )
-
-    def _answer_reads(self) -> None:
-        """Run the reads whose read index is applied."""
-        due = self.requests.due
-        reads = self.queues.reads
-        if reads.confirmed:
-            due.extend(reads.runnable(self.machine.applied_index))
-        if due:
-            self._runner.answer()
-
-    def _resume(self) -> None:
-        """Continue the suspended entry or read. After an entry, run waiting reads so that none starves."""
-        was_entry = self._executor.running > 0
-        self.slices.resume()
-        if was_entry and not self._status.is_busy:
-            self._answer_reads()
-
-    @property
-    def _may_apply_later(self) -> bool:
-        """Tell whether this node is a follower with no client that waits for an entry to be applied."""
-        is_idle = not self.requests.count and self._deadlines.now_ms - self._waited_ms >= WAITING_MS
-        return is_idle and self.node.core.state.leader != self.node.id
-
-    def _recover(self, effects: Effects) -> None:
-        """Handle failed entries and diverged states, here or on other nodes (rules S9, S10)."""
-        executor, repair = self._executor, self.repair
-        if self._status.is_broken:
-            executor.roll_back()
-        if self._status.is_busy:
-            repair.report(effects)
-        elif repair.has_work:
-            repair.review(effects, self.now_ms)
-            executor.suspects.clear_up_to(repair.applied_elsewhere)
-
-    def _take(self, ready: Ready, effects: Effects) -> bool:
-        """Process Raft's output, except for its committed entries. Tell whether it is more than I/O."""
-        if ready.write is not None:
-            effects.write = ready.write
-            self.disk.began(self._deadlines.now_ms)
-            size = self._checkpoints.logged(ready.write)
-            self._room.logged(ready.write, size)
-            self._applying.room -= size
-        effects.messages += ready.messages
-        if not (ready.reads or ready.fetches or ready.snapshots or ready.answers or ready.dropped_reads):
-            return False
-        if ready.fetches:
-            effects.fetches += ready.fetches
-        for follower, least in ready.snapshots:
-            self.repair.send_snapshot(follower, least, effects)
-        for response in ready.answers:
-            outcome = self.queues.changes.answered(response, self._deadlines.late_ms)
-            if outcome is not None:
-                self.requests.finish(outcome[0], [outcome[1]])
-        if ready.dropped_reads:
-            self.queues.reads.drop(ready.dropped_reads)
-        for request, ahead_ms in self.queues.reads.confirm(ready.reads):
-            self.requests.finish(request, [ahead_ms])
-        return True
-
     def _complete(self, effects: Effects) -> None:
-        """Add the output accumulated during the turn to `effects`, and say when the next turn must run."""
+        """Add the output accumulated during the turn to `effects`."""
         executor = self._executor
         responder = self._responder
         observed = self._observed
@@ -616,10 +474,8 @@ class Replica:
             observed.failed_reads = []
         if observed.messages:
             effects.published = executor.take_messages()
-        if self.requests.count and (self.queues.proposals.wait or self.queues.reads.wait):
-            waits = self.queues.proposals.wait, self.queues.reads.wait
-            effects.soon |= Wait.BRIEFLY in waits
-            effects.again |= Wait.LOOK in waits
+        if self.membership.take_change(self.node.core.configuration):
+            effects.reconfigured = True
 
     def awaits(self, prefetch: Prefetch) -> bool:
         """Tell whether the results of `prefetch` are still needed."""

@@ -16,7 +16,6 @@ from typing import Self
 
 from balsadb.errors import UsageError
 from balsadb.kv.state.cluster_settings import ClusterSettings
-from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.replica.replica import Replica
 from balsadb.server.auth import protection
@@ -171,18 +170,11 @@ class Node:
             self._driver.wake,
         )
         stack.push_async_callback(self._close_state)
-        self._driver.on_checkpoints = self._add_checkpoints
-        self._driver.on_rolled_back = self._checkpoints.begin_anew
+        self._driver.attach(self._checkpoints)
         self._driver.on_incidents = self.incidents.take
-        self._driver.on_wait = self._checkpoints.pause
-        self._driver.on_collect = self._checkpoints.collect
-        self._driver.has_long_records = lambda: self._checkpoints.store.has_long_records
+        self._driver.state.has_long_records = lambda: self._checkpoints.store.has_long_records
         if not leaves_garbage(loop):
             self._driver.ticker.on_long_work = freeze_long_work
-
-    def _add_checkpoints(self, checkpoints: Sequence[Checkpoint]) -> None:
-        self._checkpoints.add(checkpoints)
-        self._disk_guard.look()
 
     def _guard_disk(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:
         """Start to watch the free space, before anything is written."""
@@ -201,6 +193,7 @@ class Node:
         )
         # If both ends of a transfer share a disk, each must have counted the other by then.
         self._sender.on_offer = receiver.on_offer = self._disk_guard.look
+        self._checkpoints.on_added = self._disk_guard.look
         self._disk_guard.start()
         stack.callback(self._disk_guard.stop)
 

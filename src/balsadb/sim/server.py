@@ -36,6 +36,7 @@ from balsadb.server.runtime.disk import Log
 from balsadb.server.runtime.driver import Driver
 from balsadb.sim.bugs import Bugs
 from balsadb.sim.checkers.log import LogChecker
+from balsadb.sim.checkers.wakeups import check_nothing_is_left
 from balsadb.sim.checkers.witness import AppliedOrder
 from balsadb.sim.env.client_port import ClientPort, Release
 from balsadb.sim.env.connections import Connections, Host, SnapshotPort
@@ -127,6 +128,30 @@ def _draw_batching(plan: FaultPlan, rng: random.Random) -> ReplicaOptions:
     if plan.collecting and enough == 4:
         options = structs.replace(options, collect_reads_min=1, answer_ms_max=40)
     return options
+
+
+class _Clients:
+    """Passes a server's output for its clients to the world; see `server.runtime.driver.Clients`."""
+
+    def __init__(self, world: Cluster, server: Server, turned: Callable[[], None]) -> None:
+        self._world = world
+        self._server = server
+        self._turned = turned
+
+    def drop_subscribers(self) -> None:
+        self._world.missed(self._server)
+
+    def publish(self, messages: Sequence[Publication]) -> None:
+        self._world.published(self._server, messages)
+
+    def finished(self, requests: list[Request]) -> None:
+        for request in requests:
+            if request.progress is not None and not isinstance(request.order.owner, LongReadClient):
+                request.replies = [collected(reply) for reply in request.replies or []]
+            self._world.finished(self._server, request)
+
+    def flush(self) -> None:
+        self._turned()
 
 
 class Server:
@@ -327,16 +352,11 @@ class Server:
         sender = SnapshotSender(driver, checkpoints, self._world.servers, self._call, self._copy_state, loop)
         driver.peers = self
         driver.on_configuration = self._configuration_changed
-        driver.on_checkpoints = checkpoints.add
-        driver.on_wait = checkpoints.pause
-        driver.on_collect = checkpoints.collect
+        driver.attach(checkpoints)
         driver.on_snapshot = sender.send
-        driver.on_finished = self._answer
-        driver.on_published = partial(self._world.published, self)
-        driver.on_missed = partial(self._world.missed, self)
+        driver.clients = _Clients(self._world, self, self._look)
         driver.on_incidents = partial(self._world.logged, self)
-        driver.on_rolled_back = checkpoints.begin_anew
-        driver.on_turn_end = self._look
+        self._loop.before_waking = partial(check_nothing_is_left, driver)
         driver.start()
 
     def _slow_chance(self) -> float:
@@ -478,6 +498,7 @@ class Server:
 
     def _step(self, message: PeerMessage) -> None:
         assert self._driver is not None
+        check_nothing_is_left(self._driver)
         with self._world.log_checker.watching_commit(self._driver.replica.node):
             self._driver.receive([message])
 
@@ -505,12 +526,6 @@ class Server:
         """Give messages to the network."""
         for message in messages:
             self._world.network.send(message)
-
-    def _answer(self, requests: Sequence[Request]) -> None:
-        for request in requests:
-            if request.progress is not None and not isinstance(request.order.owner, LongReadClient):
-                request.replies = [collected(reply) for reply in request.replies or []]
-            self._world.finished(self, request)
 
     def _configuration_changed(self) -> None:
         assert self.replica is not None

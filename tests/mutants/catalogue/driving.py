@@ -8,11 +8,23 @@ CHECKPOINTS = {"small_checkpoints": True, "nodes": 3, "crashes": 60.0}
 
 DRIVING = (
     mutant(
+        "a finished write causes no turn",
+        "B5",
+        10,
+        ("server.runtime.log_io:LogIO._written", "self._wake()", "pass"),
+    ),
+    mutant(
+        "a request behind an answered one is not pending work",
+        "B5",
+        40,
+        ("replica.pipeline:Pipeline._pending", "work |= _BACKLOGS", "pass"),
+    ),
+    mutant(
         "only one read of the log is made in a turn",
         "B2",
         100,
         (
-            "server.runtime.driver:Driver._decide",
+            "server.runtime.driver:Driver._start_background_work",
             "for fetch in effects.fetches:",
             "for fetch in effects.fetches[:1]:",
         ),
@@ -22,7 +34,7 @@ DRIVING = (
         "cold keys are never prefetched",
         "R5",
         40,
-        ("server.runtime.driver:Driver._take_turn", "self._prefetch(cold)", "pass"),
+        ("server.runtime.driver:Driver._turn", "self.state.prefetch(prefetch)", "pass"),
         focus=CHECKPOINTS,
     ),
     mutant(
@@ -30,7 +42,7 @@ DRIVING = (
         "R5",
         100,
         (
-            "server.runtime.driver:Driver._prefetch",
+            "server.runtime.state_io:StateIO.prefetch",
             "future.add_done_callback(partial(self._prefetched, prefetch))",
             "pass",
         ),
@@ -49,16 +61,16 @@ DRIVING = (
         "W4",
         40,
         (
-            "server.runtime.driver:Driver._write",
-            "self._disk.submit(write)",
-            "self._disk.submit(write); self.replica.persisted(write.number)",
+            "server.runtime.log_io:LogIO.write",
+            "self.disk.submit(write)",
+            "self.disk.submit(write); self._replica.persisted(write.number)",
         ),
     ),
     mutant(
         "a finished write is not reported",
         "W4",
         40,
-        ("server.runtime.driver:Driver._written", "self.replica.persisted(write.number)", "pass"),
+        ("server.runtime.log_io:LogIO._written", "self._replica.persisted(write.number)", "pass"),
     ),
     mutant(
         "a node sends to only one peer per turn",
@@ -76,9 +88,9 @@ DRIVING = (
         "S4",
         40,
         (
-            "server.runtime.driver:Driver._decide",
-            "self.on_finished(effects.finished)",
-            "self.on_finished(effects.finished[:1])",
+            "server.runtime.driver:_deliver",
+            "clients.finished(effects.finished)",
+            "clients.finished(effects.finished[:1])",
         ),
     ),
     mutant(
@@ -86,9 +98,9 @@ DRIVING = (
         "C1",
         100,
         (
-            "server.runtime.driver:Driver._decide",
-            "self.on_checkpoints(effects.checkpoints)",
-            "self.on_checkpoints(effects.checkpoints[-1:])",
+            "server.runtime.driver:Driver._start_background_work",
+            "self._checkpoints.add(effects.checkpoints)",
+            "self._checkpoints.add(effects.checkpoints[-1:])",
         ),
         focus=CHECKPOINTS,
     ),
@@ -96,14 +108,14 @@ DRIVING = (
         "the driver ignores configuration changes",
         "W5",
         100,
-        ("server.runtime.driver:Driver._decide", "self.on_configuration()", "pass"),
+        ("server.runtime.driver:Driver._start_background_work", "self.on_configuration()", "pass"),
         focus={"changes": 120.0},
     ),
     mutant(
         "a follower's need for a snapshot is ignored",
         "C4",
         100,
-        ("server.runtime.driver:Driver._decide", "self.on_snapshot(follower, least)", "pass"),
+        ("server.runtime.driver:Driver._start_background_work", "self.on_snapshot(follower, least)", "pass"),
         focus=CHECKPOINTS,
     ),
     mutant(

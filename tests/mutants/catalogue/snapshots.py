@@ -133,8 +133,8 @@ SNAPSHOTS = (
         "W5",
         100,
         (
-            "replica.replica:Replica._takes_committed",
-            " or self.node.core.stateless",
+            "replica.pipeline:Pipeline._takes_committed",
+            " or core.stateless",
             "",
         ),
         focus={"small_checkpoints": True, "nodes": 3, "state_losses": 60.0, "crashes": 60.0},

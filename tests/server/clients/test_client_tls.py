@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 import uvloop
@@ -39,13 +40,14 @@ def test_one_that_leaves_while_it_is_not_read_does_not_keep_its_place(
             _, writer = await asyncio.open_connection(host, int(port), ssl=context)
             await until(lambda: clients)
             [client] = clients.values()
-            node._driver.on_turn_end = lambda: None  # nothing is answered for now
+            # Nothing is answered for now.
+            node._driver.clients = SimpleNamespace(finished=node._registry.finished, flush=lambda: None)
             writer.write(b"SET a 1\r\nQUIT\r\n")
             await until(lambda: client._flow.closing)
             writer.transport.abort()
             for _ in range(50):
                 await asyncio.sleep(0)  # the loop hears of it
-            node._driver.on_turn_end = node._registry.flush
+            node._driver.clients = node._registry
             node._driver.wake()
             await until(lambda: not clients)
 

@@ -16,12 +16,12 @@ def test_subscribers_learn_that_messages_have_passed_them_by(tmp_path):
             assert await listener.readuntil(b":1\r\n")
             asks.write(b"PING\r\n")
             assert await other.readline() == b"+PONG\r\n"
-            node._driver.on_missed()  # as after the install of another node's state
+            node._registry.drop_subscribers()  # as after the install of another node's state
             assert await listener.read() == b""
             asks.write(b"PING\r\n")
             assert await other.readline() == b"+PONG\r\n"
             node.replica.membership.removed = True
-            node._driver.on_missed()
+            node._registry.drop_subscribers()
             asks.write(b"SUBSCRIBE news\r\n")
             assert (await other.readline()).startswith(b"-CLUSTERDOWN node 1 was removed from this cluster")
             says.close()

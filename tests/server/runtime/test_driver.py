@@ -17,7 +17,7 @@ from balsadb.replica.applying.time_slices import TimeSlices
 from balsadb.replica.view import ReplicaView
 from balsadb.server.peers import admission
 from balsadb.server.peers.admission import Admission
-from balsadb.server.runtime import driver
+from balsadb.server.runtime import failure, log_io, state_io
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.record_reader import SHORT_KEYS_MAX
@@ -34,7 +34,7 @@ def stops(monkeypatch):
     def stop(sentence: str) -> None:
         raise Stopped(sentence)
 
-    for module in (driver, admission):
+    for module in (failure, log_io, admission):
         monkeypatch.setattr(module, "stop_process", stop)
 
 
@@ -83,7 +83,7 @@ def test_a_turn_that_fails_stops_the_node(loop, error):
     with pytest.raises(Stopped):
         take_turn(make(loop, error))
     with pytest.raises(Stopped):
-        make(loop, error)._written(SimpleNamespace(number=1))
+        make(loop, error).log._written(SimpleNamespace(number=1))
     with pytest.raises(Stopped):
         make(loop, error).receive([Heartbeat(2, 1, 1, 0, 0)])
 
@@ -98,7 +98,7 @@ def test_a_thread_that_fails_at_the_log_stops_the_node(loop, done):
     failed = loop.create_future()
     failed.set_exception(StorageError("no space left"))
     with pytest.raises(Stopped, match="no space left"):
-        getattr(make(loop, KeyError()), done)(failed)
+        getattr(make(loop, KeyError()).log, done)(failed)
 
 
 def test_a_malformed_message_costs_the_connection_and_not_the_node(loop):
@@ -136,9 +136,9 @@ def test_a_read_of_cold_keys_that_fails_stops_the_node_unless_the_state_was_repl
     prefetch = Prefetch({b"k": Need.VALUE}, None, 0)
     if awaited:
         with pytest.raises(Stopped, match="closed"):
-            made._prefetched(prefetch, done)
+            made.state._prefetched(prefetch, done)
     else:
-        made._prefetched(prefetch, done)
+        made.state._prefetched(prefetch, done)
 
 
 def test_a_read_of_the_log_that_finds_nothing_is_told_too(loop):
@@ -147,7 +147,7 @@ def test_a_read_of_the_log_that_finds_nothing_is_told_too(loop):
     made.replica.fetched = lambda fetch, entries: told.append((fetch, entries))
     done = loop.create_future()
     done.set_result([])
-    made._fetched("what was asked for", done)
+    made.log._fetched("what was asked for", done)
     assert told == [("what was asked for", ())]
 
 
@@ -173,14 +173,14 @@ def reading(loop, monkeypatch):
     monkeypatch.setattr(made._clock, "seconds", lambda: state.now)
     made.replica.awaits = lambda prefetch: True
     made._turn = lambda: None
-    made.has_long_records = lambda: state.has_long_records
+    made.state.has_long_records = lambda: state.has_long_records
 
     def read(keys: int) -> bool:
         """Have keys read, and tell whether the loop did it all by itself."""
         taken = []
         made.replica.prefetched = lambda prefetch, records: taken.append(len(records))
         state.threads.clear()
-        made._prefetch(Prefetch({b"%d" % key: Need.VALUE for key in range(keys)}, state, 0, 1))
+        made.state.prefetch(Prefetch({b"%d" % key: Need.VALUE for key in range(keys)}, state, 0, 1))
         while not taken:
             loop.run_until_complete(asyncio.sleep(0.001))
         assert taken == [keys]
@@ -206,7 +206,7 @@ def test_a_thread_reads_the_rest_of_slow_keys_and_all_others_for_a_while(reading
     read, state = reading
     state.key_seconds = 0.001
     assert [read(SHORT_KEYS_MAX), read(1)] == [False, False]
-    state.now += driver.READ_BACKOFF_FACTOR * SHORT_KEYS_MAX * state.key_seconds
+    state.now += state_io.READ_BACKOFF_FACTOR * SHORT_KEYS_MAX * state.key_seconds
     state.key_seconds = 0.00001
     assert read(1)
 
@@ -219,7 +219,7 @@ def test_a_turn_follows_a_message_or_a_write_only_when_there_is_something_to_do(
     made.replica.step = made.replica.persisted = lambda what: None
     for happen in (
         lambda: made.receive([Heartbeat(2, 1, 1, 0, 0)]),
-        lambda: made._written(SimpleNamespace(number=1)),
+        lambda: made.log._written(SimpleNamespace(number=1)),
     ):
         made._awake = False
         happen()
@@ -229,7 +229,7 @@ def test_a_turn_follows_a_message_or_a_write_only_when_there_is_something_to_do(
 def test_a_client_that_needs_nothing_of_the_replica_does_not_take_its_time(loop):
     driver = make(loop, InvariantError("was asked"))
     ends = []
-    driver.on_turn_end = lambda: ends.append(1)
+    driver.clients = SimpleNamespace(flush=lambda: ends.append(1))
     driver.wake_to_end()
     driver._turn()
     assert ends
@@ -238,8 +238,15 @@ def test_a_client_that_needs_nothing_of_the_replica_does_not_take_its_time(loop)
 def test_the_time_in_which_others_are_waited_for_begins_when_no_turn_is_due(loop):
     driver = make(loop, InvariantError("was asked"))
     waits = []
-    driver.on_wait = lambda: waits.append(driver.turns)
-    driver.on_turn_end = lambda: driver.turns < 2 and driver.wake_to_end()
+    turns = []
+
+    def flush():
+        turns.append(1)
+        if len(turns) < 2:
+            driver.wake_to_end()
+
+    driver.attach(SimpleNamespace(pause=lambda: waits.append(len(turns)), collect=None))
+    driver.clients = SimpleNamespace(flush=flush)
     driver.wake_to_end()
     driver._turn()
     assert waits == []

@@ -188,10 +188,6 @@ class BlockedCommands(RequestQueue):
         """Return True: these commands are blocked."""
         return True
 
-    def has_work(self) -> bool:
-        """Return False: an entry wakes a command."""
-        return False
-
     def end(self, ending: Ending) -> Answers:
         """Return the affected commands. A node that stops only closes their connections."""
         return [] if ending.is_final and not ending.removed else ending.refuse(self.waiters.everything())

@@ -77,10 +77,6 @@ class WaitCommands(RequestQueue):
         """Return True: these commands are blocked."""
         return True
 
-    def has_work(self) -> bool:
-        """Return False: a command is satisfied by a message."""
-        return False
-
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """Return nothing: `poll` finds the timeouts."""
         return []

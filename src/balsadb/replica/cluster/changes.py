@@ -159,10 +159,6 @@ class Changes(RequestQueue):
         self._number = 0
         self.transfers = Transfers(node)
 
-    def has_work(self) -> bool:
-        """Tell whether a request is pending. Each turn polls it."""
-        return len(self.pending) > 0
-
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """Return nothing: `poll` finds the timeouts."""
         return []

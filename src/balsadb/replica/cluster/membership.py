@@ -25,10 +25,20 @@ class Membership:
         """True once this node knows that it was removed, after which it refuses all requests."""
         self.outside: ErrorReply | None = None if node in configuration.everyone() else NOT_YET
         """The error reply for clients while this node is not yet, or no longer, a member."""
+        self._reported: Configuration | None = None
+        """The latest configuration at the last `take_change`; None if anything else has changed since."""
+
+    def take_change(self, latest: Configuration) -> bool:
+        """Tell whether the `latest` or applied configuration, or `removed`, is new since the last call."""
+        if latest is self._reported:
+            return False
+        self._reported = latest
+        return True
 
     def take(self, configuration: Configuration) -> None:
         """Switch to an applied configuration. Raises LocalFault if it has another store id for this node."""
         self.configuration = configuration
+        self._reported = None
         if self.removed:
             return
         # Absence from the configuration means "not yet a member": a joining node replays configurations that
@@ -41,5 +51,6 @@ class Membership:
     def leave(self) -> ErrorReply:
         """Record that this node was removed, and return the error reply that its clients get from now on."""
         self.removed = True
+        self._reported = None
         self.outside = refusal = removed_refusal(self._node)
         return refusal

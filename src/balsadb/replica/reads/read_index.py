@@ -75,8 +75,10 @@ class Reads(RequestQueue):
         return next(self.everything(), None) is None
 
     def has_work(self) -> bool:
-        """Tell whether reads are queued for the next ReadIndex request."""
-        return bool(self._waiting)
+        """Tell whether reads are queued for the next ReadIndex request, or have lost their leader."""
+        if self.confirmed and self.confirmed[0][1] != self._node.term:
+            return True
+        return len(self._waiting) > 0
 
     def stale_ms(self, now_ms: int) -> int | None:
         """Return an upper bound on the staleness of the applied state, in milliseconds.

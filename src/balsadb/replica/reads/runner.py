@@ -233,10 +233,6 @@ class ReadRunner(RequestQueue):
         """Tell whether no read is ready, running or long."""
         return not (self.due or self._fair.waiting or self.long_reads.jobs or self._reading is not None)
 
-    def has_work(self) -> bool:
-        """Tell whether a read can run."""
-        return len(self.due) > 0 or self.long_reads.queue.has_work
-
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """Stop abandoned reads, and return those that have timed out while the state was unfit for them."""
         count = len(self.due)

@@ -107,7 +107,8 @@ class Intake:
         if queues.waits.waiting:
             for request, reply in queues.waits.poll(now_ms):
                 requests.finish(request, [reply])
-        queues.reads.flush(now_ms)
+        if queues.reads.has_work():
+            queues.reads.flush(now_ms)
         if queues.long.waiting and queues.long.ready:
             for request in queues.long.go():
                 queues.proposals.add(request)

@@ -49,10 +49,6 @@ class RequestQueue:
         """Tell whether no request waits here. Blocked commands, which may wait forever, don't count."""
         raise NotImplementedError
 
-    def has_work(self) -> bool:
-        """Tell whether a turn would move a request on, without any other event."""
-        raise NotImplementedError
-
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """Run the queue's timers, and return the requests whose deadline is at or before `late_ms`.
 

@@ -87,16 +87,14 @@ class Queues:
         return is_unapplied or last_index > self._node.durable_index or not is_idle
 
     def have_work(self) -> bool:
-        """Tell whether a turn would move a request on."""
-        requests = self.requests
-        if not requests.count:
-            return requests.has_gaps
-        if requests.ready_backlogs or requests.has_gaps:
+        """Tell whether `Intake.pass_on` has anything to propose, to confirm or to poll."""
+        if self.large.waiting:  # even an answered one, whose parts must be discarded
             return True
-        for queue in self.all:  # noqa: SIM110 - faster than a generator
-            if queue.has_work():
-                return True
-        return False
+        if not self.requests.count:
+            return False
+        if self.proposals.has_work() or self.reads.has_work() or self.changes.pending or self.waits.waiting:
+            return True
+        return self.long.has_work()
 
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> None:
         """Answer the requests that have timed out."""

@@ -172,10 +172,6 @@ class ShardRequests(RequestQueue):
         """Tell whether no request waits."""
         return not (self._fenced or self._applied or self.for_home or self.relayed.waiting)
 
-    def has_work(self) -> bool:
-        """Return False: an entry or another shard moves a request on."""
-        return False
-
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """Remove and return the requests that have timed out."""
         if self.is_idle():

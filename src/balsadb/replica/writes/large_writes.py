@@ -105,10 +105,6 @@ class LargeWrites(RequestQueue):
         """Tell whether no large request is unfinished."""
         return not self.waiting
 
-    def has_work(self) -> bool:
-        """Return False: a request moves on when a part is applied."""
-        return False
-
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """Remove and return the requests that are not proposed yet and whose deadline has passed."""
         late = self._remove(lambda request: request.deadline_ms <= late_ms) if self.waiting else []

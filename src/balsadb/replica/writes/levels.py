@@ -153,10 +153,6 @@ class FeatureLevels(RequestQueue):
         """Tell whether no request waits for a higher level."""
         return not (self._early or self._finishing)
 
-    def has_work(self) -> bool:
-        """Return False: a request moves on when an entry raises the level."""
-        return False
-
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """Remove and return the requests of RAFT FINISH that are done, and all that have timed out."""
         self.follow_log()

@@ -72,6 +72,8 @@ class CheckpointWriter:
         """Bytes of the newest checkpoint."""
         self.took = Histogram()
         """Duration of each checkpoint, from its first slice until it was on disk."""
+        self.on_added: Callable[[], object] | None = None
+        """Called when checkpoints were queued."""
         self._checkpoint_began = 0.0
         """When work on the oldest queued checkpoint began; 0 if that work has not begun."""
         self._replica = replica
@@ -104,6 +106,8 @@ class CheckpointWriter:
         if any(checkpoint.cleared for checkpoint in checkpoints):
             self.begin_anew()
         self._go_on()
+        if self.on_added is not None:
+            self.on_added()
 
     def begin_anew(self) -> None:
         """Clean up after FLUSHALL, a rollback or a snapshot install has replaced all records in memory.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Final
+from typing import Final, Protocol
 
 _STEADY: Final[int] = getattr(time, "CLOCK_MONOTONIC_RAW", time.CLOCK_MONOTONIC)
 """On macOS `CLOCK_MONOTONIC` can step back, which would lengthen a read lease. The raw clock can't."""
@@ -12,6 +12,22 @@ _MONOTONIC: Final[int] = getattr(time, "CLOCK_BOOTTIME", _STEADY)
 
 Otherwise a suspend would extend TTLs and make stale data look fresh.
 """
+
+
+class Clocks(Protocol):
+    """The clocks of a machine, real or simulated."""
+
+    def monotonic_ms(self) -> int:
+        """Return monotonic milliseconds."""
+        ...
+
+    def wall_ms(self) -> int:
+        """Return milliseconds since the Unix epoch."""
+        ...
+
+    def seconds(self) -> float:
+        """Return a high-resolution monotonic time in seconds, for measuring short durations."""
+        ...
 
 
 class Clock:

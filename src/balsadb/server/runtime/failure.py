@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
+import traceback
 from collections.abc import Callable
 from typing import Final, NoReturn
 
+from balsadb.errors import BalsaError
 from balsadb.server.telemetry.event_log import event_log
 
 EXIT_FAULT: Final = 3
@@ -24,3 +26,9 @@ def stop_process(sentence: str) -> NoReturn:
         event_log.say("stopped", "error", status=EXIT_FAULT, message=sentence)
     finally:
         leave(EXIT_FAULT)
+
+
+def stop_for(error: Exception) -> NoReturn:
+    """Stop the process with the error's message, or with a traceback if the error is unexpected."""
+    foreseen = isinstance(error, BalsaError)
+    stop_process(str(error) if foreseen else "".join(traceback.format_exception(error)).rstrip())

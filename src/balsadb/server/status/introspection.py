@@ -70,7 +70,7 @@ class Introspection:
         )
         self._sampling = Periodic("taking a sample", SAMPLE_SECONDS, self._sample)
         parts.driver.on_measure = self._turn_ended
-        parts.driver.on_synced = self._synced
+        parts.driver.log.on_synced = self._synced
 
     def start(self) -> None:
         """Start sampling throughput and latency periodically, for the metrics history."""
@@ -101,7 +101,7 @@ class Introspection:
             return "it stops"
         if self.parts.replica.queues.changes.transfers.is_for_balance(role):
             return "that balances the leaders of the shards"
-        seconds = self.parts.driver.write_seconds
+        seconds = self.parts.driver.log.write_seconds
         if seconds * 1000 >= self.parts.replica.options.slow_write_ms:
             return f"its disk is slow, a write to the log takes {seconds:.1f} s"
         return ""

@@ -12,7 +12,7 @@ from balsadb.storage.wal.log import WalWrite
 
 
 class SimulatedLogDisk:
-    """A simulated WAL writer with one write in flight at a time; see `server.runtime.driver.Disk`."""
+    """A simulated WAL writer with one write in flight at a time; see `server.runtime.log_io.Disk`."""
 
     def __init__(
         self,

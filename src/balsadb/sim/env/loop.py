@@ -55,6 +55,8 @@ class ProcessLoop:
         self._scheduler = scheduler
         self._rng = rng
         self._ended = ended
+        self.before_waking: Callable[[], None] | None = None
+        """Called before the process runs callbacks after a wait."""
         self._ready: deque[Handle] = deque()
         self._round_due = False
         self._computing_us = 0
@@ -232,6 +234,8 @@ class ProcessLoop:
         self.enter(self._run_rounds)
 
     def _run_rounds(self) -> None:
+        if self.before_waking is not None and self._goes_on():
+            self.before_waking()
         ready = self._ready
         while ready and self._goes_on():
             for _ in range(len(ready)):

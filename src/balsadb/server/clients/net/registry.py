@@ -103,15 +103,12 @@ class ClientRegistry:
         self._to_flush: list[Client] = []
         self._time_due = True
         """True until the first request of a turn has passed the current time to the replica."""
-        driver.on_finished = self.finished
         self.subscriptions = Subscriptions(self._push, self._may_hear, self.replica.listen)
         self.subscribers = SubscriberCounts(
             self.subscriptions, self.replica.view.id, self.replica.boot, self._counting_peers, self._report
         )
         self._reporting = Periodic("reporting subscribers", STEP_SECONDS, self.subscribers.step)
         driver.on_subscribers = self.subscribers.take
-        driver.on_published = self._publish
-        driver.on_missed = self._drop_subscribers
         self.tracking = Tracking(self._push, self._find, self._may_see, self.replica.track)
         driver.on_touched = self.tracking.tell
         self.monitors = Monitors(self._push, self._may_hear, self.may_run, clock.wall_us)
@@ -121,7 +118,7 @@ class ClientRegistry:
         self.slow_log: SlowLog = SlowLog(clock.wall_ms, self.replica.time_commands)
         self.acl_log = AclLog(clock.wall_ms, describe)
         self.pause = Pause(self.replica)
-        driver.on_turn_end = self.flush
+        driver.clients = self
 
     @property
     def periodic(self) -> list[Periodic]:
@@ -286,7 +283,8 @@ class ClientRegistry:
         if connection is not None:
             connection.push(data)
 
-    def _publish(self, messages: Sequence[Publication]) -> None:
+    def publish(self, messages: Sequence[Publication]) -> None:
+        """Deliver Pub/Sub messages, and count their receivers."""
         self.subscriptions.publish(messages)
         self.subscribers.count_receivers(messages)
 
@@ -301,7 +299,7 @@ class ClientRegistry:
         if self._driver.peers is not None:
             self._driver.peers.send(report.target, [report])
 
-    def _drop_subscribers(self) -> None:
+    def drop_subscribers(self) -> None:
         """Disconnect all subscribers after this node has missed Pub/Sub messages, so they notice the gap."""
         if self.replica.removed:
             self.subscriptions.refusal = removed_refusal(self.replica.view.id)
