@@ -265,10 +265,12 @@ $(NATIVE_READY): $(TOOLS) hatch_build.py $(filter-out %.pyc %/__pycache__,$(call
 		> "$$($(NATIVE)/bin/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/first.pth"
 	@touch $@
 
-# Measures all tables of docs/performance.md, and writes them into it. benchmarks/README.md says what it needs.
+# Measures all tables of docs/performance.md, docs/architecture/measurements.md and the README, and writes them there.
+# benchmarks/README.md says what it needs. RELEASED=PYTHON adds columns for the compiled last release of that Python.
 bench: $(NATIVE_READY) $(VENV)/.with-bench
-	$(NATIVE)/bin/python benchmarks/page.py --plain $(BIN)/python
+	$(NATIVE)/bin/python benchmarks/page.py --plain $(BIN)/python $(if $(RELEASED),--release $(RELEASED))
 	$(NATIVE)/bin/python benchmarks/spreading.py
+	$(NATIVE)/bin/python benchmarks/page_cache.py --write
 	$(NATIVE)/bin/python benchmarks/documents.py
 	$(NATIVE)/bin/python benchmarks/text.py $(if $(PGVECTOR),--postgres $(PGVECTOR))
 	$(NATIVE)/bin/python benchmarks/text.py --million

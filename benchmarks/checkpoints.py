@@ -20,7 +20,7 @@ from langgraph.checkpoint.redis import RedisSaver
 
 from balsadb.testing import LocalCluster
 from harness import BenchError, cpu_seconds, split_address
-from page import Runs
+from tables import Runs
 
 CLIENTS = 32
 SECONDS = 3.0

@@ -23,6 +23,7 @@ from pathlib import Path
 
 import hiredis
 
+from experiment import Experiment
 from harness import (
     BenchError,
     Machine,
@@ -33,7 +34,7 @@ from harness import (
     split_address,
     wait_for,
 )
-from report import Score, print_rows, print_scores
+from report import OURS, REDIS, Score, print_rows, print_scores
 from systems import Ours, Redis
 from workloads import EXPIRY, TTL_SECONDS, WORKLOADS, Workload
 
@@ -132,8 +133,10 @@ class Cost:
         return self.ours_us / self.redis_us
 
 
-def measure(targets: list[Target], workload: Workload, size: int, runs: int, share: float) -> Cost:
-    """Measure a workload on fresh data in each run, and return the medians."""
+def sample(
+    targets: list[Target], workload: Workload, size: int, runs: int, share: float
+) -> list[list[float]]:
+    """Measure a workload on fresh data in each run, and return each target's CPU seconds per operation."""
     expires = workload.name == EXPIRY
     count = max(1, int(size * share)) if expires else workload.count(size, share)
     setup = [
@@ -148,6 +151,33 @@ def measure(targets: list[Target], workload: Workload, size: int, runs: int, sha
         for target, found in zip(targets, seconds, strict=True):
             target.load(setup)
             found.append(target.expiry_cost(work) if expires else target.cost(work, count))
+    return seconds
+
+
+def connect(stack: ExitStack, ours: Ours, redis: Redis) -> list[Target]:
+    """Connect to both servers."""
+    return [
+        stack.enter_context(closing(Target(address, system.pids()["leader"][0])))
+        for address, system in ((ours.leader_address(), ours), (redis.address, redis))
+    ]
+
+
+def measure_commands(experiment: Experiment) -> None:
+    """Measure each command at its usual size, for `page.py`."""
+    redis = experiment.start(Redis(experiment.directory / REDIS))
+    targets = connect(experiment.stack, experiment.cluster(nodes=1), redis)
+    for one in WORKLOADS:
+        if one.name != EXPIRY:
+            found = sample(targets, one, one.size, max(2, experiment.runs // 4), experiment.scale / 2)
+            row = f"{one.name} ({one.size:,} {one.unit.removesuffix('s') if one.size == 1 else one.unit})"
+            for column, runs in zip((OURS, REDIS), found, strict=True):
+                for seconds in runs:
+                    experiment.note("commands", row, column, 1e6 * seconds)
+
+
+def measure(targets: list[Target], workload: Workload, size: int, runs: int, share: float) -> Cost:
+    """Return the medians of a workload's runs."""
+    seconds = sample(targets, workload, size, runs, share)
     ours, redis = [statistics.median(found) * 1e6 for found in seconds]
     say(f"{workload.name}, {size:,} {workload.unit}: {ours:.1f} us, Redis {redis:.1f} us")
     return Cost(workload.name, size, ours, redis)
@@ -211,10 +241,7 @@ def main() -> None:
         machine = Machine.inspect(directory)
         ours = stack.enter_context(Ours(directory / "ours", nodes=1))
         redis = stack.enter_context(Redis(directory / "redis"))
-        targets = [
-            stack.enter_context(closing(Target(address, system.pids()["leader"][0])))
-            for address, system in ((ours.leader_address(), ours), (redis.address, redis))
-        ]
+        targets = connect(stack, ours, redis)
         rows = [
             (
                 one,

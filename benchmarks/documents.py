@@ -27,7 +27,7 @@ import postgres
 from balsadb.testing import LocalCluster
 from checkpoints import checkpoint_rates
 from harness import BenchError, answers, memory_mib, run_main, say, wait_for
-from page import PAGE, Runs, table, written
+from tables import PAGE, Runs, table, written
 
 BATCH = 100
 CLIENTS = 4
@@ -202,6 +202,12 @@ def find_excess(results: Runs, columns: Sequence[str]) -> list[str]:
     return slower + [f"a node takes {memory:.0f} MiB"] * (memory > MEMORY_MIB_MAX)
 
 
+def write(name: str, text: str) -> None:
+    """Print a table, and write it into the page."""
+    print(text, end="\n\n", flush=True)
+    PAGE.write_text(written(PAGE.read_text(), name, text))
+
+
 def main() -> int:
     """Run the benchmark."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
@@ -219,11 +225,8 @@ def main() -> int:
             server = stack.enter_context(postgres.running(programs, shared_buffers="256MB"))
             stores[f"PostgreSQL {server.version}, {size:,}"] = Table(server), size
         results = measure(stores, options.runs)
-    page = PAGE.read_text()
-    for name, corner, runs in ("documents", "documents", results), ("checkpoints", "", checkpoint_rates(3)):
-        print(text := table(corner, runs).replace(" ±0 %", ""), end="\n\n")
-        page = written(page, name, text)
-    PAGE.write_text(page)
+    write("documents", table("documents", results))
+    write("checkpoints", table("", checkpoint_rates(3)))
     for excess in (too_much := find_excess(results, ours)):
         print(excess, file=sys.stderr)
     return int(bool(too_much))

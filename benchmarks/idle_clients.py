@@ -1,4 +1,4 @@
-"""Idle connections to a server, held by a separate process, for `scale.py`."""
+"""Idle connections to a server, held by a separate process, for `sizing.py`."""
 
 from __future__ import annotations
 

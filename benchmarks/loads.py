@@ -292,8 +292,18 @@ def compile_c(name: str) -> str:
     return str(_build(Path(__file__).parent / name, _compile_c))
 
 
-def _compile_c(source: Path, program: Path) -> None:
-    run_output([require_program("cc", "gcc"), "-O2", "-o", str(program), str(source), "-lm"], BUILD_SECONDS)
+def compile_library(name: str) -> str:
+    """Do the same for a shared library."""
+    return str(_build(Path(__file__).parent / name, _compile_library))
+
+
+def _compile_c(source: Path, program: Path, *flags: str) -> None:
+    compiler = require_program("cc", "gcc")
+    run_output([compiler, "-O2", "-o", str(program), str(source), "-lm", *flags], BUILD_SECONDS)
+
+
+def _compile_library(source: Path, library: Path) -> None:
+    _compile_c(source, library, "-shared", "-fPIC", "-ldl")
 
 
 @cache

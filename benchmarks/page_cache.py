@@ -25,7 +25,7 @@ import hiredis
 
 from balsadb.testing import LocalCluster
 from harness import BenchError, Machine, cpu_seconds, pack_command, run_main, run_output, say, split_address
-from page import PAGE, written
+from tables import PAGE, written
 
 VALUE_BYTES = 50_000
 PIPELINE = 50

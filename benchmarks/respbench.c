@@ -318,6 +318,7 @@ int main(int count, char **words) {
         struct epoll_event event = {.events = EPOLLIN, .data.ptr = client};
         if (epoll_ctl(epoll, EPOLL_CTL_ADD, client->descriptor, &event)) fail("epoll: %s", strerror(errno));
     }
+    usleep(500 * (unsigned)clients); /* so that the server accepts the connections before the clock starts */
     double began = now_ms(), end = began + atof(words[5]) * 1e3;
     if (rate > 0) run_at_rate(epoll, all, clients, end, rate);
     else run_closed(epoll, all, clients, end);

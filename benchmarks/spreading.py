@@ -28,8 +28,8 @@ from balsadb.client.tools.contact import Contact
 from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
 from balsadb.testing import LocalCluster
 from harness import BenchError, cpu_seconds, pack_command, raft_fact, run_main, say, split_address
-from page import PAGE, Runs, table, written
 from simulated_shards import SimulatedShards
+from tables import PAGE, Runs, table, written
 
 VALUE = b"v" * 32
 REPLY_BYTES = {"SET": len(b"+OK\r\n"), "GET": len(b"$32\r\n\r\n") + len(VALUE)}
@@ -182,6 +182,13 @@ class Tables:
                 if indexes != [raft_fact(shard.address, "raft_commit_index") for shard in idle]:
                     raise BenchError("an idle shard has logged an entry")
 
+    def write(self, *names: str) -> None:
+        """Print some tables, and write them into the page."""
+        for name in names:
+            text = table("shards", self.runs[name])
+            print(text, end="\n\n", flush=True)
+            PAGE.write_text(written(PAGE.read_text(), f"shards-{name}", text))
+
     def find_excess(self) -> list[str]:
         """Return the costs that are more than `COST_MAX` times those of one shard."""
         medians = {key: statistics.median(runs) for key, runs in self.runs["cpu"].items() if "`" in key[0]}
@@ -260,15 +267,11 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=3, help="of each figure (default 3)")
     parser.add_argument("--seconds", type=float, default=2.0, help="of each run (default 2)")
     options = parser.parse_args()
-    tables, page = Tables(options.seconds), PAGE.read_text()
+    tables = Tables(options.seconds)
     measure_processes(tables, sorted({1, *options.shards}), options.runs)
+    tables.write("cpu", "rates", "dividing")
     measure_simulated(tables, options.simulated)
-    for name, runs in tables.runs.items():
-        text = table("shards", runs)
-        text = text.replace(" ±0 %", "") if name == "simulated" else text
-        page = written(page, f"shards-{name}", text)
-        print(text, end="\n\n")
-    PAGE.write_text(page)
+    tables.write("simulated")
     for excess in (too_much := tables.find_excess()):
         print(f"more than {COST_MAX} times the CPU time of one shard: {excess}", file=sys.stderr)
     return int(bool(too_much))

@@ -18,8 +18,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from harness import run_main, say, wait_for
-from page import PAGE, Runs, table, written
 from passages import Kind, Passage, draw_queries, passages
+from tables import PAGE, Runs, median_and_range, table, written
 from text_engines import BEST, FTS5, OURS, POSTGRES, TANTIVY, Engine, started
 
 SIZES = [20_000, 100_000]
@@ -149,7 +149,7 @@ def measure(engines: dict[str, Engine], sizes: list[int]) -> tuple[list[str], li
         comparison.restart()
         failed = [*comparison.wrong_answers(every[:size]), *comparison.differences(), *comparison.defeats()]
         failures += [f"{size:,} passages: {one}" for one in failed]
-        tables.append(table(f"{size:,} passages", comparison.runs).replace(" ±0 %", ""))
+        tables.append(table(f"{size:,} passages", comparison.runs, median_and_range))
         print(tables[-1], end="\n\n", flush=True)
     return tables, failures
 

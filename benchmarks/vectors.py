@@ -29,7 +29,7 @@ import postgres
 from balsadb.testing import LocalCluster
 from embeddings import embeddings
 from harness import answers, cpu_seconds, memory_mib, run_main, say, wait_for
-from page import PAGE, Runs, table, written
+from tables import PAGE, Runs, table, written
 
 NEAREST = 10
 GROUPS = 100
@@ -247,7 +247,7 @@ def main() -> int:
         if column.startswith("BalsaDB"):
             excess += [f"{column}: recall{name}" for name in FILTERS if rows[f"recall{name}"] < RECALL_MIN]
             excess += [f"{column}: {P99}"] * (rows[P99] > P99_MS_MAX)
-    print(text := table(f"{options.vectors:,} vectors", results).replace(" ±0 %", ""))
+    print(text := table(f"{options.vectors:,} vectors", results))
     if options.million or (options.vectors, options.only) == (100_000, columns):
         PAGE.write_text(written(PAGE.read_text(), "million-vectors" if options.million else "vectors", text))
     for one in excess:
