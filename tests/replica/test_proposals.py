@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.errors import InvariantError
 from balsadb.kv.protocol.batch import decode_batch, encode_batch
-from balsadb.kv.protocol.features import NEWEST, ROBUST, TYPES
+from balsadb.kv.protocol.features import LENIENT, NEWEST, ROBUST, TRANSPARENT, TYPES
 from balsadb.kv.store.metadata import version_of
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
@@ -84,6 +84,22 @@ def test_while_a_payload_is_under_way_few_commands_collect_and_many_do_not(node,
     proposals.add(write("d", "e", "f"))
     proposals.flush(2, disk_idle=True)
     assert sequences(node) == [1, 2]
+
+
+@pytest.mark.parametrize(("level", "first"), [(TRANSPARENT, [(0, 2, 1), (2, 2, 1)]), (LENIENT, [(0, 4, 1)])])
+def test_only_adjacent_requests_of_default_in_one_database_share_a_range(node, proposals, level, first):
+    one = b"default", 0, 1
+    named = b"app", 7, 2
+    proposals.level = level
+    for asker in one, one, None, one, (b"default", 0, 2), named, named:
+        request = write("a", "b")
+        request.asker = asker
+        proposals.add(request)
+    proposals.flush(0, disk_idle=True)
+    ranges = [
+        (caller.start, caller.count, caller.database) for caller in decode_batch(node.proposed[0][0]).askers
+    ]
+    assert ranges == [*first, (6, 2, 1), (8, 2, 2), (10, 2, 2), (12, 2, 2)]
 
 
 def test_two_clients_alone_do_not_wait_for_each_other(node, proposals):

@@ -3,7 +3,7 @@
 It has three paths.
 
 * **The split path** cuts the input at every CRLF, and takes the commands whose headers all match the lengths
-  of their pieces. Only interpreted code uses it: there it is three times as fast as the fast path, and
+  of their pieces. Only interpreted code uses it: there it is much faster than the fast path, and
   compiled it is slower.
 * **The fast path** takes headers and arguments that are complete, well-formed and within the limits. It reads
   a header's digits and skips over the argument, so its time does not depend on the value's content. At
@@ -72,7 +72,7 @@ _ATTACKS: Final = (b"post", b"host:")
 _SPLIT_BYTES_MAX: Final = 32 * 1024
 """Longer input is not split, since it probably has a large value."""
 _COUNTS: Final = {b"*%d" % count: count for count in range(1, 256)}
-_LENGTH_OF: Final = {b"$%d" % length: length for length in range(2048)}.get
+_HEADERS: Final = {length: b"$%d" % length for length in range(2048)}
 """The headers that the split path knows."""
 _IS_INTERPRETED: Final = not is_compiled()
 
@@ -377,8 +377,15 @@ def _take_split(data: bytes, commands: list[list[bytes]]) -> int:
     last = len(pieces) - 1
     while at < last and (count := _COUNTS.get(pieces[at])):
         stop = at + 1 + 2 * count
+        if stop > last:
+            break
         argv = pieces[at + 2 : stop : 2]
-        if stop > last or [*map(_LENGTH_OF, pieces[at + 1 : stop : 2])] != [*map(len, argv)]:
+        header = at + 1
+        for argument in argv:
+            if pieces[header] != _HEADERS.get(len(argument)):
+                break
+            header += 2
+        if header != stop:
             break
         commands.append(argv)
         at = stop

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Final
 
 from balsadb.errors import LocalFault
+from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.apply.foreign import refuse_foreign
 from balsadb.kv.apply.notifications import notify_misses
 from balsadb.kv.apply.runners import (
@@ -75,10 +76,9 @@ def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
     """
     if argv[HEADER_ARGUMENTS] == EXEC_READ:
         return _read_wrapped_transaction(space, argv)
-    account = space.state.users.find(argv[1], int(argv[2]))
-    command = unwrap_run_as(argv)
-    refusal = None if account is None else account.refuse(command)
-    if refusal is not None:
+    command = argv[HEADER_ARGUMENTS:]
+    account = None if argv[1] == DEFAULT else space.state.users.find(argv[1], int(argv[2]))
+    if account is not None and (refusal := account.refuse(command)) is not None:
         return refusal
     space.select(run_as_database(argv))
     space.caller = account  # if the command is a script, each command that it calls gets an ACL check

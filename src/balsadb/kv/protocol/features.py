@@ -154,6 +154,8 @@ class Features:
         """FT.INFO has all fields of Redis Stack, and the errors that programs compare have its texts."""
         self.langchain_filters = level >= LENIENT
         """A query may have the forms that LangChain.js writes: `@a.b:{x}` and `@f:({x}|{y})`."""
+        self.shared_ranges = level >= LENIENT
+        """In a batch, adjacent requests of `default` in one database share a `SelectedCaller`."""
         self.flush_by_shard = level >= LENIENT
         """A client for Redis Cluster can send FLUSHALL to each shard of database 0."""
         self.cbor_documents = level >= LENIENT

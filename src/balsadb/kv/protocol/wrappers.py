@@ -27,6 +27,8 @@ SLOTS_READ: Final = b"SLOTS.READ"
 SLOTS_WRITE: Final = b"SLOTS.WRITE"
 OWN_SLOTS: Final = b"own"
 EXEC_READ: Final = b"EXEC.READ"
+_NUMBERS: Final = {b"%d" % number: number for number in range(16)}
+"""The usual database numbers. A lookup is several times as fast as `int`."""
 
 
 def is_once(name: bytes) -> bool:
@@ -84,4 +86,4 @@ def inner_name(argv: list[bytes]) -> bytes:
 
 def run_as_database(argv: list[bytes]) -> int:
     """Return the database that an ACL.AS names."""
-    return int(argv[3])
+    return _NUMBERS.get(argv[3]) or int(argv[3])

@@ -26,6 +26,7 @@ from typing import Final
 from balsadb.errors import InvariantError
 from balsadb.kv.protocol.batch import SEQUENCE_GAP, encode_batch
 from balsadb.kv.protocol.batch_types import Batch, SelectedBatch, SelectedCaller
+from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.parts import WHOLE
 from balsadb.raft.node import Node
@@ -74,6 +75,31 @@ class Payload:
 def _count_left(request: Request) -> int:
     """Return how many of a request's commands have not run yet."""
     return len(request.commands) - (0 if request.progress is None else request.progress.commands)
+
+
+def _callers_of(requests: list[Request], level: int) -> list[SelectedCaller]:
+    """Return the user and database for each range of a batch's commands.
+
+    Adjacent requests of `default` in one database share a range. Those of another user don't, because
+    permissions are looked up once for a range, and a request may change them (rule S7).
+    """
+    shares = features_at(level).shared_ranges
+    callers: list[SelectedCaller] = []
+    start = end = 0
+    for following, request in enumerate(requests, 1):
+        end += _count_left(request)
+        if request.asker is not None:
+            user, born, database = request.asker
+            if (
+                shares
+                and not born
+                and following < len(requests)
+                and requests[following].asker == request.asker
+            ):
+                continue
+            callers.append(SelectedCaller(start, end - start, user, born, database))
+        start = end
+    return callers
 
 
 class Proposals(RequestQueue):
@@ -193,7 +219,7 @@ class Proposals(RequestQueue):
         requests: list[Request] = []
         commands: list[Command] = []
         reads: list[tuple[int, Command]] = []
-        askers: list[SelectedCaller] = []
+        has_askers = False
         size = count = taken = 0
         for request in self._queue:
             progress = request.progress
@@ -208,8 +234,7 @@ class Proposals(RequestQueue):
             if request.reads:
                 left = request.reads if progress is None else request.reads[progress.reads :]
                 reads += [(base + position - start, command) for position, command in left]
-            if request.asker is not None:
-                askers.append(SelectedCaller(base, len(request.commands) - start, *request.asker))
+            has_askers = has_askers or request.asker is not None
             if progress is None:
                 commands += request.commands
             elif progress.parts:
@@ -219,7 +244,7 @@ class Proposals(RequestQueue):
             requests.append(request)
         del self._queue[:taken]
         self._queued_commands -= count
-        return requests, commands, reads, askers
+        return requests, commands, reads, _callers_of(requests, self.level) if has_askers else []
 
     def _requeue(self, requests: Iterable[Request]) -> None:
         """Put requests back at the head of the queue, in order, dropping those already answered."""

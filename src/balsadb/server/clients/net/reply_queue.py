@@ -145,9 +145,10 @@ class ReplyQueue:
         """
         items = self.items
         size = taken = 0
-        while taken < len(items) and size <= OUTPUT_BYTES_HIGH:
-            head = items[taken]
-            if isinstance(head, bytes):
+        for head in items:
+            if size > OUTPUT_BYTES_HIGH:
+                break
+            if not isinstance(head, Request):
                 parts.append(head)
                 size += len(head)
             elif head.replies is None:
@@ -183,7 +184,7 @@ class ReplyQueue:
             reply = replies[0]
             if type(reply) is _REFUSAL:
                 reply = self._refused(request, names_of(request)[0], reply)
-            elif isinstance(reply, list) and (request.scripts or request.transaction):
+            elif (request.scripts or request.transaction) and isinstance(reply, list):
                 reply = self._transaction_reply(reply)
             if resp3 is None:
                 return 0
@@ -199,7 +200,7 @@ class ReplyQueue:
             if type(reply) is _REFUSAL:
                 names = names or names_of(request)
                 reply = self._refused(request, names[cursor], reply)
-            elif isinstance(reply, list) and request.scripts and self._pieces is None:
+            elif request.scripts and isinstance(reply, list) and self._pieces is None:
                 reply = self._transaction_reply(reply)
             encoded = b"" if resp3 is None else encode_short(reply, resp3) if self._pieces is None else None
             if encoded is not None:
