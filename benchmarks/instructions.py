@@ -11,8 +11,10 @@ status is 1 if a load is more than 5 % worse than that, or than the other build.
 from __future__ import annotations
 
 import argparse
+import hashlib
 import json
 import os
+import platform
 import re
 import statistics
 import subprocess
@@ -20,6 +22,7 @@ import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from importlib.metadata import distributions
 from pathlib import Path
 
 from client_loads import PROXIED, RUNS, run_calls, run_proxied
@@ -32,6 +35,15 @@ HERE = Path(__file__).resolve().parent
 RECORD = HERE / "instructions.json"
 """The commit of the last release, and the best ratio to it of each load."""
 TOLERANCE = 1.05
+CACHE = HERE.parent / "build/instructions"
+"""The counts of other commits."""
+COUNTERS = (
+    "instructions.py",
+    "counted_cluster.py",
+    "counted_client.py",
+    "client_loads.py",
+    "lockstep_relay.py",
+)
 NAMES = [*LOADS, *CALLS, *PROXIED]
 CALLGRIND = ["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", f"--dump-before={MARK}"]
 
@@ -86,6 +98,24 @@ def unpack(commit: str, directory: Path) -> Path:
     return directory / "src"
 
 
+def count_commit(names: Sequence[str], commit: str) -> dict[str, float]:
+    """Return the counts of a commit. They are cached until the loads, the machine or a package change."""
+    inputs = (
+        names,
+        subprocess.check_output(["git", "-C", HERE.parent, "rev-parse", f"{commit}:src"]),
+        [(HERE / name).read_bytes() for name in COUNTERS],
+        sorted(f"{package.name} {package.version}" for package in distributions()),
+        (sys.version, platform.node(), platform.platform()),
+    )
+    path = CACHE / f"{hashlib.sha256(repr(inputs).encode()).hexdigest()[:16]}.json"
+    if not path.exists():
+        with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as directory:
+            counts = count(names, sources=unpack(commit, Path(directory)))
+        CACHE.mkdir(parents=True, exist_ok=True)
+        path.write_text(json.dumps(counts))
+    return dict(json.loads(path.read_text()))
+
+
 def judge(ours: Mapping[str, float], other: Mapping[str, float], best: Mapping[str, float]) -> bool:
     """Print the counts, and tell whether each ratio is within `TOLERANCE` of the best one, or else of 1."""
     rows = []
@@ -111,13 +141,16 @@ def main() -> int:
     names = [name for name in NAMES if any(part in name for part in options.only)]
     if not names:
         parser.error(f"--only matches none of the loads: {'; '.join(NAMES)}")
-    with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as directory, ThreadPoolExecutor() as threads:
-        sources = None if options.python else unpack(options.against, Path(directory))
-        counting = threads.submit(count, names, options.python or sys.executable, sources)
-        ours, other = count(names), counting.result()
-    best = record["ratios"] if sources and options.against == record["release"] else {}
+    with ThreadPoolExecutor() as threads:
+        if options.python:
+            counting = threads.submit(count, names, options.python)
+        else:
+            counting = threads.submit(count_commit, names, options.against)
+        ours = count(names)
+        other = counting.result()
+    best = record["ratios"] if not options.python and options.against == record["release"] else {}
     is_met = judge(ours, other, best)
-    if options.update and sources:
+    if options.update and not options.python:
         best |= {name: min(round(ours[name] / other[name], 3), best.get(name, 1.0)) for name in names}
         RECORD.write_text(json.dumps({"release": options.against, "ratios": best}, indent=2) + "\n")
     return 0 if is_met else 1

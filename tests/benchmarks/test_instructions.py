@@ -4,10 +4,12 @@ import json
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 import balsadb
+import instructions
 from client_loads import PROXIED
 from compatibility.releases import LAST, RELEASES, sources
 from counted_client import CALLS
@@ -15,7 +17,8 @@ from counted_cluster import LOADS
 from installed import require
 from instructions import NAMES, RECORD, count, judge
 
-SHORT = ["SET, 1 client", "SET, 64 clients", "GET, 1 client", "GET, 64 clients"]
+PIPELINED_PUT = "session in database 1: SET, 16 clients x 16"
+SHORT = ["SET, 1 client", "SET, 64 clients", "GET, 1 client", "GET, 64 clients", PIPELINED_PUT]
 BEST = json.loads(RECORD.read_text())
 PLANTED = (
     "        sum(range({}))\n        incoming, flow = self._input, self._flow\n        if flow.closing:\n"
@@ -31,6 +34,20 @@ def test_every_load_has_a_ratio_to_the_last_release():
 )
 def test_a_load_may_be_5_percent_worse_than_the_release_or_than_its_best(ours, best, is_met):
     assert judge({"a": ours}, {"a": 100}, best) is is_met
+
+
+def test_a_pipelined_put_must_cost_a_fifth_less_than_in_0_5_0():
+    allowed = 0.8 if LAST == "0.5.0" else instructions.TOLERANCE
+    assert not judge({PIPELINED_PUT: allowed + 0.001}, {PIPELINED_PUT: 1}, BEST["ratios"])
+
+
+def test_a_commit_is_counted_once_for_the_same_loads(tmp_path, monkeypatch):
+    numbers = iter([1, 2])
+    monkeypatch.setattr(instructions, "CACHE", tmp_path)
+    monkeypatch.setattr(instructions, "unpack", lambda commit, directory: directory)
+    monkeypatch.setattr(instructions, "subprocess", SimpleNamespace(check_output=str))
+    monkeypatch.setattr(instructions, "count", lambda names, sources: {names[0]: next(numbers)})
+    assert [instructions.count_commit([name], "HEAD") for name in "aba"] == [{"a": 1}, {"b": 2}, {"a": 1}]
 
 
 def beside_the_release(names, directory, own=None):
