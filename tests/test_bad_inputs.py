@@ -15,7 +15,7 @@ from kv.conftest import Fed
 
 TESTS = Path(__file__).parent
 PAGE = TESTS.parent / "docs" / "bad-inputs.md"
-INPUTS = 46
+INPUTS = 53
 ELSEWHERE = {21, 22, 26}
 """Rows about passwords and TLS, which have tests of their own."""
 RUN_BYTES = 264
