@@ -38,7 +38,7 @@ from balsadb.kv.protocol.errors import (
     undone,
 )
 from balsadb.kv.protocol.limits import READS_BYTES_MAX
-from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.protocol.wrappers import unwrap_once
 from balsadb.kv.search.upkeep import update_indexes
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 _OVER_BUDGET: Final = OVER_BUDGET  # module-level aliases: mypyc looks up an imported name on every use
-_STATUS: Final = Status
+_OK: Final = OK
 _ERROR: Final = ErrorReply
 _LOGGED: Final = LOGGED
 _HEADERS: Final = HEADERS
@@ -135,15 +135,18 @@ class Execution:
         observed.reading = False
         if observed.stopwatch is not None:
             observed.stopwatch.begin()
-        self._callers.begin(askers)
+        if askers or reads:
+            self._callers.begin(askers)
         for slot, argv in reads:
             position = self._run_to(commands, position, min(slot, len(commands)), replies)
             if slot > self.stop < len(commands):
                 break
             replies.append(self._read(argv))
-        self._run_to(commands, position, len(commands), replies)
         if askers:
+            self._run_to(commands, position, len(commands), replies)
             self._callers.leave()
+        else:
+            self._run(commands, position, len(commands), replies)
         observed.reading = True
         return replies
 
@@ -187,6 +190,7 @@ class Execution:
         stopwatch = space.observed.stopwatch
         databases = space.databases
         limits = space.features.limits
+        work_max = self._work_max
         account = space.caller
         is_guarded = _is_guarded(space)
         while position < stop and position < self.stop:
@@ -211,14 +215,12 @@ class Execution:
                     reply = refused.refusal
                 if reply is _OVER_BUDGET:
                     _use_up_budget(space)
-            replies.append(
-                reply if type(reply) is _STATUS else self._charge(reply, commands, start, position)
-            )
+            replies.append(reply if reply is _OK else self._charge(reply, commands, start, position))
             if databases.stale is not None:
                 update_indexes(space)
-            if self._work_max:  # the limits are then those of the newest level, which no command changes
+            if work_max:  # the limits are then those of the newest level, which no command changes
                 space.spent_max = space.spent + limits.change_bytes
-                if space.spent > limits.entry_bytes or space.looked > self._work_max:
+                if space.spent > limits.entry_bytes or space.looked > work_max:
                     self._end_at(position)
                 if space.sizes.pending or databases.resizes != self._resizes:
                     self._check_memory(position)

@@ -43,6 +43,7 @@ client that has stopped waiting.
 
 _OK: Final = OK  # module-level aliases: mypyc looks up an imported name on every use
 _NOT_ONCE: Final = NOT_ONCE
+_OVER_BUDGET: Final = OVER_BUDGET
 _EXEC_BYTES: Final = len(EXEC)
 
 
@@ -69,10 +70,10 @@ def run_once(space: Keyspace, header: list[bytes], checksum: bytes, run: Callabl
             return found.repeat(checksum or checksum_of(header[HEADER_ARGUMENTS:]))
         return found
     reply = space.inside(space, header[HEADER_ARGUMENTS:], _NOT_ONCE) if run is None else run()
-    if reply is not _OK:
+    if reply is not _OK and type(reply) is not int:
         if isinstance(reply, Blocked) and ack_word.endswith(LAST):
             reply = reply.otherwise
-        if reply is OVER_BUDGET or isinstance(reply, Blocked):
+        if reply is _OVER_BUDGET or isinstance(reply, Blocked):
             return reply  # the command has not run, so its sequence number stays free for a retry
     space.spent += sessions.keep(found, sequence, checksum, position, reply, keeps_all)
     return reply

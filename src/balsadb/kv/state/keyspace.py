@@ -303,23 +303,22 @@ class Keyspace(RecordSpace):
 
     def write(self, key: bytes, value: bytes) -> ErrorReply | None:
         """Set a key to a string without a TTL; return the error reply if that fails."""
-        if len(key) > KEY_BYTES_MAX:
+        if (key_size := len(key)) > KEY_BYTES_MAX:
             return KEY_TOO_LONG
         if (size := len(value)) > self.features.limits.value_bytes:
             return VALUE_TOO_LONG
-        spent = self.spent + len(key) + size
+        spent = self.spent + key_size + size
         if spent > self.spent_max:
             return OVER_BUDGET
         self.spent = spent
         direct = self._direct
         # `name`, inlined
-        name = self._prefix + key if self.generation else key if key and key[0] != 0xFF else quoted(key)
+        name = self._prefix + key if self.generation else key if key_size and key[0] != 0xFF else quoted(key)
         if direct is None or not (self._plain or _count_string(self.databases, self.database, direct, name)):
             self.put(name, value, 0)
             return None
-        observed = self.observed
-        if observed.every or observed.awaited:
-            observed.note(name, self.position)
+        if self.observed.every or self.observed.awaited:
+            self.observed.note(name, self.position)
         if self._has_ttls and self._plain and direct.ends_ttl(name):
             self.count_volatile(name, -1)
         direct.write(name, value, self.index, self.position, 0)

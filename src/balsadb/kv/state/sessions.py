@@ -50,7 +50,7 @@ from balsadb.kv.protocol.limits import (
     SESSIONS_MAX,
 )
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, decode_reply, encode_reply
-from balsadb.kv.protocol.reply_size import reply_bytes
+from balsadb.kv.protocol.reply_size import ITEM_BYTES, reply_bytes
 from balsadb.kv.state.session_record import NOT_KEPT, CommandRecord, NotKept, RecentRecords
 from balsadb.kv.state.session_types import StoredSession
 from balsadb.util.messagepack import Decoder
@@ -386,7 +386,7 @@ class Sessions:
         An empty `checksum` stands for that of the command at `position` in the current entry. Unless
         `keeps_all`, a large reply that does not fit is left out.
         """
-        size = _OK_BYTES if reply is _OK else reply_bytes(reply)
+        size = _OK_BYTES if reply is _OK else ITEM_BYTES if type(reply) is int else reply_bytes(reply)
         kept: Reply | NotKept = reply
         if size > SMALL_REPLY_BYTES:
             if keeps_all:
