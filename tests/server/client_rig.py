@@ -84,6 +84,7 @@ class Rig:
         self.replica.track = self.replica.listen = bool
         self.replica.time_commands = lambda stopwatch: None
         self.replica.long_reads = SimpleNamespace(orders=list, share=Share())
+        self.replica.rest = SimpleNamespace(is_on=False)
         self.wakes = 0
         self.settings = Settings()
         self.events = 0
@@ -93,6 +94,7 @@ class Rig:
         self.is_crowded = False
         self.may_batch = lambda argv: False
         driver = SimpleNamespace(replica=self.replica, wake=self._wake, wake_to_end=self._wake)
+        driver.ticker = SimpleNamespace()
         self.registry = ClientRegistry(driver, self, Clock(), clients_max, **bounds)
 
     def _submit(self, request, now_ms) -> None:

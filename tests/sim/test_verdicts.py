@@ -150,6 +150,7 @@ def test_a_slow_node_that_the_majority_needs_does_not_stand_back():
         lab.replica(slow)._status.enter(Phase.INSTALLING)  # stands for whatever keeps it from applying
         lab.run(1_500)
         lab.replica(slow)._status.enter(Phase.IDLE)
+        lab.servers[slow].wake()
         assert undone(lab.answers(request, 300)[0])
 
 
@@ -164,6 +165,7 @@ def test_expiry_that_keeps_raising_is_paused_and_the_cluster_serves(monkeypatch)
         patch.setattr(ExpiringKeys, "_look", look)
         request = Request(ConnectionOrder(None), RequestKind.WRITE, [b"SET k v PX 50".split()], [], 1, 1)
         lab.replica(1).submit(request)
+        lab.servers[1].wake()
         lab.run(2_000)
         assert lab.answers(lab.send(2, "a:0,"), 100) == [4]
         assert lab.value(2, b"k") is None

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.state.observations import Stopwatch
@@ -21,6 +20,7 @@ from balsadb.replica.applying.prefetch import Prefetch, Prefetcher
 from balsadb.replica.applying.responder import Responder
 from balsadb.replica.applying.turn import Turn
 from balsadb.replica.batching.applying import ApplyBatching
+from balsadb.replica.blocking.waiting_clients import WaitingClients
 from balsadb.replica.cluster.contact import Contact
 from balsadb.replica.cluster.disk import DiskPace, leave_slow_disk
 from balsadb.replica.cluster.membership import Membership
@@ -46,15 +46,12 @@ from balsadb.replica.requests.refusals import (
     UNKNOWN,
 )
 from balsadb.replica.requests.request import Request
+from balsadb.replica.rest import Rest
 from balsadb.replica.space.eviction import Evictor
 from balsadb.replica.space.room import Room
 from balsadb.replica.view import ReplicaView
 from balsadb.replica.writes.own_entries import OwnEntries
 from balsadb.replica.writes.pacer import Pacer
-
-WAITING_MS: Final = 1_000
-"""For this long after its last subscribed, tracking or blocked client is gone, a node still asks the leader
-to announce each commit at once (rule P7), because most clients soon block again."""
 
 
 class Replica:
@@ -162,10 +159,19 @@ class Replica:
             RaftOutput(queues, self._deadlines, self.disk, checkpoints, room, self._applying, repair),
         )
         self._observed = machine.observed
-        self._listened = False
-        """True while this node has Pub/Sub subscribers."""
-        self._waited_ms = -WAITING_MS
-        """When this node last had subscribers, tracking clients or blocked clients."""
+        self._waiting_clients = WaitingClients(node, machine.observed, queues)
+        self.rest = Rest(
+            node,
+            status,
+            self._deadlines,
+            queues,
+            self._own_entries,
+            self._evictor,
+            checkpoints,
+            self.contact,
+            repair,
+            self._waiting_clients,
+        )
         node.note_ahead(machine.state.ahead_ms)
 
     # ------------------------------------------------------------------- state
@@ -276,7 +282,7 @@ class Replica:
 
     def listen(self, wanted: bool) -> None:
         """Record whether this node has Pub/Sub subscribers."""
-        self._listened = wanted
+        self._waiting_clients.has_subscribers = wanted
 
     def track(self, wanted: bool) -> None:
         """Turn on or off the recording of all changed keys, which CLIENT TRACKING needs."""
@@ -390,7 +396,10 @@ class Replica:
         self.repair.due = True
 
     def tick(self, now_ms: int, wall_ms: int) -> None:
-        """Advance one tick: run Raft's timers, time out requests, and propose internal entries."""
+        """Advance one tick: run Raft's timers, time out requests, and propose internal entries.
+
+        `Rest` must know of everything that can give a tick work (rule B6).
+        """
         node = self.node
         queues = self.queues
         status = self._status
@@ -403,9 +412,7 @@ class Replica:
             # Checkpoint the new offset between log time and wall clock: a restarted leader needs it to resume
             # log time, before the log is replayed.
             self._checkpoints.wanted = True
-        if self._listened or self._observed.tracking or len(queues.blocked.waiters) or queues.shards.is_new:
-            self._waited_ms = now_ms
-        node.note_waiting(now_ms - self._waited_ms < WAITING_MS)
+        self._waiting_clients.tick(now_ms)
         node.tick(wall_ms, now_ms)
         self._checkpoints.tick()
         self._applying.tick()

@@ -25,6 +25,7 @@ from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.failure import stop_process
+from balsadb.server.runtime.periodic import aligned
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.agent import Agent
 from balsadb.shards.broadcasts import Broadcasts
@@ -115,7 +116,9 @@ class Sharding:
                 self.is_abandoned.set()
         except Exception as error:
             event_log.unexpected("following the shard map failed and will be tried again", error)
-        self._timer = None if seconds is None else self._loop.call_later(seconds, self._step)
+        self._timer = (
+            None if seconds is None else self._loop.call_at(aligned(self._loop.time(), seconds), self._step)
+        )
 
     def _send_listeners_away(self) -> None:
         """When keys have moved, flush all client-side caches, and close the listeners that must follow."""

@@ -36,6 +36,7 @@ from balsadb.server.runtime.disk import Log
 from balsadb.server.runtime.driver import Driver
 from balsadb.sim.bugs import Bugs
 from balsadb.sim.checkers.log import LogChecker
+from balsadb.sim.checkers.sleep import watch_waits
 from balsadb.sim.checkers.wakeups import check_nothing_is_left
 from balsadb.sim.checkers.witness import AppliedOrder
 from balsadb.sim.env.client_port import ClientPort, Release
@@ -356,7 +357,7 @@ class Server:
         driver.on_snapshot = sender.send
         driver.clients = _Clients(self._world, self, self._look)
         driver.on_incidents = partial(self._world.logged, self)
-        self._loop.before_waking = partial(check_nothing_is_left, driver)
+        watch_waits(driver, self, self._loop, plan.clock_drift)
         driver.start()
 
     def _slow_chance(self) -> float:

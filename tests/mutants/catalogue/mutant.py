@@ -98,6 +98,8 @@ BULK = {"bulk": True, "types": False, "nodes": 3, "small_checkpoints": True}
 """Thousands of keys that are created, expired and deleted."""
 ANY_COMMAND = {"any_command": True, "types": False, "nodes": 1}
 """Any command of the command table, on a single node."""
+AT_REST = structs.asdict(FaultPlan(proxy_only=True, pauses=30.0, transfers=30.0, resets=30.0))
+"""A cluster without clients, whose nodes sleep between faults."""
 LONG_READS = {"long_reads": 0.5}
 """Half of all reads run on read views."""
 PROXY = {
@@ -145,6 +147,7 @@ FOCUSES = {
     "bulk": BULK,
     "any command": ANY_COMMAND,
     "long reads": LONG_READS,
+    "at rest": AT_REST,
     "leases": LEASES,
     "proxy": PROXY,
     "healthy proxy": HEALTHY_PROXY,

@@ -1,6 +1,6 @@
 """Back-pressure and process pauses (rules B1-B3, R4)."""
 
-from mutants.catalogue.mutant import mutant, scripted
+from mutants.catalogue.mutant import AT_REST, mutant, scripted
 
 PRESSURE = (
     mutant(
@@ -49,6 +49,33 @@ PRESSURE = (
             "self._status.is_usable",
             "self._status.is_usable or self._status.is_busy",
         ),
+    ),
+    scripted(
+        "a node sleeps through the timeout of a blocked command",
+        "B6",
+        "sim/test_rest.py::test_timeouts_and_expiry_are_punctual",
+        ("replica.rest:Rest.begin", "queues.blocked.due_ms", "own_ms"),
+    ),
+    mutant(
+        "a leader sleeps through its heartbeat",
+        "B6",
+        20,
+        ("raft.quiet:quiet_ticks", "state.elapsed - 1", "state.elapsed"),
+        focus=AT_REST,
+    ),
+    mutant(
+        "a node sleeps through its staleness probe",
+        "B6",
+        20,
+        ("replica.rest:Rest.begin", "queues.reads.due_ms", "own_ms"),
+        focus=AT_REST,
+    ),
+    mutant(
+        "a rest outlasts a new entry",
+        "B6",
+        20,
+        ("replica.rest:Rest.lasts", " and self._is_unchanged()", ""),
+        focus=AT_REST | {"leases": True, "lease_switches": 60.0},
     ),
     scripted(
         "durable entries never leave the cache",

@@ -30,6 +30,7 @@ class Replica:
     removed = False
     has_work = True
     has_suspended = False
+    rest = SimpleNamespace(lasts=bool, mark=bool, has_new_entries=False)
 
     def __init__(self) -> None:
         self.seen: list[str] = []

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import asyncio
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -12,6 +13,8 @@ import balsadb.server
 from balsadb.server.runtime import periodic
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.telemetry import event_log
+from balsadb.sim.env.loop import ProcessLoop
+from balsadb.sim.env.scheduler import Scheduler
 
 ENDS_THE_NODE = {"checkpoints.py": {"_step"}, "ticker.py": {"_on_timer"}, "sharding.py": {"_step"}}
 """Functions that arm themselves again, where a failure ends the process, is caught, or is impossible."""
@@ -64,6 +67,23 @@ def test_a_task_may_end_itself():
         assert not task.running
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize(("may_wait", "wakeups"), [(False, 40), (True, 10)])
+def test_tasks_share_their_wakeups_and_lose_no_call(may_wait, wakeups):
+    scheduler = Scheduler()
+    loop = ProcessLoop(scheduler, Random(1), pytest.fail)
+    times = []
+    for seconds, waits in ((0.05, lambda: may_wait), (0.05, lambda: may_wait), (1.0, None)):
+        scheduler.after(
+            17_000,
+            loop.enter,
+            Periodic("noting", seconds, lambda: times.append(round(loop.time(), 2)), waits).start,
+        )
+        scheduler.run(scheduler.now_us + 17_001)
+    scheduler.run(3_010_000)
+    times = [time for time in times if time > 1]
+    assert (len(times), len(set(times))) == (82, wakeups)
 
 
 def arming_themselves(source: str) -> set[str]:

@@ -51,15 +51,24 @@ class Checkpoints:
         """
         self._changed_bytes_max, self._release_bytes = options.checkpoint_bytes_max, options.release_bytes
         self._kept_bytes_max = UNLIMITED_BYTES
-        self._blind_keys = self._quiet_ticks = self._next_quiet_tick = 0
+        self._blind_keys = self._blind_tick = self._next_quiet_tick = 0
 
     def tick(self) -> None:
         """Ask for a checkpoint if blind writes (`kv.store.key_count`) have ended and are still unchecked."""
         blind_keys = len(self._machine.store.buffer.blind)
-        self._quiet_ticks = self._quiet_ticks + 1 if 0 < blind_keys == self._blind_keys else 0
-        self._blind_keys = blind_keys
-        if self._quiet_ticks >= QUIET_TICKS and self._node.core.now >= self._next_quiet_tick:
-            self.wanted, self._next_quiet_tick = True, self._node.core.now + QUIET_INTERVAL_TICKS
+        now = self._node.core.now
+        if blind_keys != self._blind_keys:
+            self._blind_keys = blind_keys
+            self._blind_tick = now
+        if now >= self.due_tick:
+            self.wanted = True
+            self._next_quiet_tick = now + QUIET_INTERVAL_TICKS
+
+    @property
+    def due_tick(self) -> int:
+        """The first tick that may ask for a checkpoint."""
+        since = self._blind_tick if self._blind_keys else self._node.core.now
+        return max(since + QUIET_TICKS, self._next_quiet_tick)
 
     def limit(self, size: int, room: int) -> None:
         """Make a checkpoint after `size` bytes of changes or of log, if that is sooner than usual.

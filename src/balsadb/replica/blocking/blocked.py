@@ -192,6 +192,13 @@ class BlockedCommands(RequestQueue):
         """Return the affected commands. A node that stops only closes their connections."""
         return [] if ending.is_final and not ending.removed else ending.refuse(self.waiters.everything())
 
+    @property
+    def due_ms(self) -> int:
+        """The time from which a tick may end or retry a command, or renew its session."""
+        if self._passed:
+            return 0
+        return min(self.waiters.due_ms, self._kept_ms + SESSIONS_MS) if len(self.waiters) else FOREVER
+
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """End the blocked commands whose timeout has passed.
 

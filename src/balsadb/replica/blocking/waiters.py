@@ -184,6 +184,12 @@ class Waiters:
             waiter.retrying = True
         return [waiter.request for waiter in due]
 
+    @property
+    def due_ms(self) -> int:
+        """A lower bound of the time at which `overdue` or `wake_timed` returns a command."""
+        due_ms = self._until[0][0] if self._until else FOREVER
+        return min(due_ms, min(self._timed.values())) if self._timed else due_ms
+
     def overdue(self, now_ms: int) -> list[tuple[Request, Blocked]]:
         """Remove and return the timed-out commands with their `Blocked` results, except those in a retry."""
         found: list[tuple[Request, Blocked]] = []

@@ -30,6 +30,14 @@ class Contact:
         self.cut_off_for_long = False
         """True while all clients that listen or are blocked are disconnected."""
 
+    @property
+    def is_close(self) -> bool:
+        """Tell whether this node is current, and more than an election timeout away from being cut off."""
+        return (
+            not (self.cut_off or self._behind_ticks)
+            and 2 * self._node.ticks_without_contact < self._cut_off_ticks
+        )
+
     def tick(self, is_behind: bool, is_excused: bool) -> None:
         """Advance by one tick.
 

@@ -88,6 +88,17 @@ class Reads(RequestQueue):
         """
         return None if self._fresh_ms is None else max(0, now_ms - self._fresh_ms) + 1
 
+    @property
+    def due_ms(self) -> int:
+        """When the next probe is sent, one counts as lost, or the state becomes too stale for any read."""
+        if self._asked_last_ms is None or self._fresh_ms is None:
+            return 0
+        probe_ms = self._asked_last_ms + (self._probe_ms if self.watched else self._idle_probe_ms)
+        due_ms = min(probe_ms, self._fresh_ms + self._options.stale_read_ms)
+        for batch in self._asked.values():
+            due_ms = min(due_ms, batch.asked_ms + self._options.resend_ms)
+        return due_ms
+
     def flush(self, now_ms: int) -> None:
         """Send one ReadIndex request for all queued reads, or as a periodic staleness probe."""
         if self.confirmed and self.confirmed[0][1] != self._node.term:

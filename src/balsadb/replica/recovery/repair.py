@@ -81,6 +81,11 @@ class Repair:
         self._difference_ms = -1
         """When the current checksum mismatch began; -1 if there is none."""
 
+    @property
+    def is_calm(self) -> bool:
+        """Tell whether this node may apply entries, has no news, and knows of no disk in trouble."""
+        return self._gate.is_open and not (self.reports.wanted or self.reports.any_disk_in_trouble)
+
     def tick(self) -> None:
         """Schedule a call of `review` if an `ApplyReport` is due to be sent."""
         if not self._gate.is_open and self._node.core.now % URGENT_TICKS == 0:

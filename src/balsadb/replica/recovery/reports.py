@@ -7,6 +7,7 @@ from typing import Final
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.features import features_at
 from balsadb.raft.node import Node
+from balsadb.raft.roles import Leader
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.replica.limits import UNLIMITED_BYTES
 from balsadb.replica.messages import ApplyReport, PeerMessage
@@ -106,6 +107,14 @@ class Reports:
         return self.disk_behind
 
     @property
+    def any_disk_in_trouble(self) -> bool:
+        """Tell whether the disk of this node, or of a peer that is not silent, is full or behind."""
+        for node, report in self._newest.items():
+            if (report.disk_full or report.disk_behind) and not self.is_silent(node):
+                return True
+        return self.disk_full or self.disk_behind
+
+    @property
     def are_all_idle(self) -> bool:
         """Tell whether this node is idle, and so is each peer that is not silent."""
         for node, report in self._newest.items():
@@ -125,7 +134,17 @@ class Reports:
     @property
     def due(self) -> bool:
         """Tell whether an `ApplyReport` must be sent even if nothing has changed."""
-        return self.wanted or self._node.core.now - self._sent >= REPORT_TICKS
+        return self.wanted or self._node.core.now >= self.due_tick
+
+    @property
+    def due_tick(self) -> int:
+        """The tick of the next periodic report. A leader's go with its heartbeats, which saves wake-ups."""
+        core = self._node.core
+        state = core.state
+        due = self._sent + REPORT_TICKS
+        if isinstance(state, Leader) and core.options.heartbeat_ticks <= REPORT_TICKS:
+            return due - (due - core.now + state.elapsed) % core.options.heartbeat_ticks
+        return due
 
     def own(self, donor: NodeId, target: NodeId = NO_NODE, checksums: bytes = b"") -> ApplyReport:
         """Build this node's `ApplyReport`. `donor` is the node that it asks for a snapshot, if any."""

@@ -70,8 +70,14 @@ class Evictor:
         self._by_generation: dict[int, EvictionQueue] = {}
         self._reported: list[bytes] = []
         """The keys that followers have used since the last turn."""
+        self._is_evicting = False
         self.has_ticked = False
         """Set once per tick, so that uses are processed in batches."""
+
+    @property
+    def is_calm(self) -> bool:
+        """Tell whether no pool was over its limit in the last turn, and no follower's report waits."""
+        return not (self._is_evicting or (self._leads and len(self._reported) > 0))
 
     def take(self, message: KeyUses) -> None:
         """Take a follower's report."""
@@ -111,6 +117,7 @@ class Evictor:
             self._memory, self._leads, self._generations = memory, leads, generations
             self._regroup(memory)
         uses, writes = machine.observed.uses, machine.observed.writes
+        self._is_evicting = False
         if uses is None:
             return None
         is_due = self.has_ticked or len(uses) >= USED_KEYS_MAX
@@ -125,6 +132,7 @@ class Evictor:
                 uses.clear()
                 self._reported, self.has_ticked = [], False
             if worst is not None:
+                self._is_evicting = True
                 self._evict(memory, worst, now_ms)
         elif uses and is_due:
             names = _fitting(list(dict.fromkeys(uses[-USED_KEYS_MAX:])))

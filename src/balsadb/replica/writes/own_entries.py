@@ -12,7 +12,8 @@ from balsadb.kv.state.parts import ABANDON
 from balsadb.raft.clock import lead_to_record
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.node import Node, Role
-from balsadb.raft.types import EntryKind
+from balsadb.raft.types import EntryKind, NodeId
+from balsadb.replica.blocking.waiters import FOREVER
 from balsadb.replica.cluster.identity import bind_members
 from balsadb.replica.cluster.membership import Membership
 from balsadb.replica.limits import ReplicaOptions
@@ -53,13 +54,15 @@ class OwnEntries:
         """The latest request of `say_full`."""
         self._parts_since: dict[tuple[int, int, int], int] = {}
         """The tick at which this leader first saw each (origin, number of parts, its last batch)."""
+        self._identities: dict[NodeId, tuple[bytes, str]] = {}
+        """The nodes' identities at the last tick."""
         self._options = options
-        self._pacer = pacer
+        self.pacer = pacer
 
     @property
     def idle(self) -> bool:
         """Tell whether no internal command is in flight, apart from steps of background work."""
-        return self._requests.own_order.in_flight == len(self._pacer.in_flight)
+        return self._requests.own_order.in_flight == len(self.pacer.in_flight)
 
     def write(self, command: Command, first: bool = False) -> None:
         """Propose an internal command; with `first`, ahead of the clients' commands."""
@@ -84,10 +87,34 @@ class OwnEntries:
                 self._raise_level()
                 self._configure()
                 self._abandon_parts()
-            self._move_clock()
+            self.move_clock()
         else:
             self._parts_since.clear()
-        self._pacer.tick()
+        self.pacer.tick()
+        if self._identities != self._membership.identities:
+            self._identities = self._membership.identities.copy()
+
+    @property
+    def is_calm(self) -> bool:
+        """Tell whether nothing that peers have said since the last tick calls for an entry."""
+        if self._node.leader != self._node.id:
+            return True
+        is_level_due = self._machine.level < NEWEST and self._levels.find_due() > 0
+        return not is_level_due and self._identities == self._membership.identities
+
+    def due_ms(self, now_ms: int) -> int:
+        """Return the monotonic time from which a tick may propose an entry, if the state stays as it is."""
+        if self._node.role is not Role.LEADER:
+            return now_ms if self.pacer.has_jobs else FOREVER
+        if self.pacer.has_jobs or self._parts_since or self._machine.state.settings.disks_full:
+            return now_ms
+        deadline_ms = self._machine.next_deadline_ms
+        # Log time may be slewed by a millisecond meanwhile.
+        return (
+            FOREVER
+            if deadline_ms is None
+            else self._node.core.steady_ms + deadline_ms - self._node.stamp_ms - 1
+        )
 
     def _bind_members(self) -> None:
         """Propose a configuration with the store ids and client addresses from peers' `Hello`s (rule W5)."""
@@ -135,7 +162,7 @@ class OwnEntries:
             self._saying = self._requests.own([SAY_FULL, b"%d" % is_full])
             self._proposals.add_first(self._saying)
 
-    def _move_clock(self) -> None:
+    def move_clock(self) -> None:
         """Append a CLOCK entry when an expiry is due and no other entry would advance log time.
 
         None is appended while any entry is unapplied, since that entry advances log time too. So CLOCK

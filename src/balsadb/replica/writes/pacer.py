@@ -67,15 +67,25 @@ class Pacer:
         """The log time until which each job rests whose step has failed (rule S9)."""
         self._proposed_at = 0.0
         self._pause_until = 0.0
+        self._has_due = False
         self._busy_ticks = 0
         self._unpaid_work = 0
         requests.on_own_answered = self._end_step
 
     def tick(self) -> None:
         """Propose a step if it is time. Ticks during a suspended command are left out, and pay nothing."""
-        self._busy_ticks = max(0, self._busy_ticks - 1)
-        self._unpaid_work = max(0, self._unpaid_work - STEP_WORK)
+        self.count(1)
         self._go_on(self._unpaid_work < STEP_WORK)
+
+    def count(self, ticks: int) -> None:
+        """Let ticks pass."""
+        self._busy_ticks = max(0, self._busy_ticks - ticks)
+        self._unpaid_work = max(0, self._unpaid_work - ticks * STEP_WORK)
+
+    @property
+    def has_jobs(self) -> bool:
+        """Tell whether a job had work at the last tick, even one that rests after a failure."""
+        return self._has_due or any(until_ms > self._node.stamp_ms for until_ms in self._paused_ms.values())
 
     def _end_step(self, request: Request) -> None:
         if request not in self.in_flight:
@@ -102,7 +112,8 @@ class Pacer:
     def _go_on(self, is_paid: bool) -> None:
         machine = self._machine
         due = self._find_due()
-        self._note_clients(len(due) > 0)
+        self._has_due = len(due) > 0
+        self._note_clients(self._has_due)
         leads = self._node.role is Role.LEADER and machine.applied_term == self._node.term
         if not (leads and EXPIRING in due):
             machine.state.step_costs.written = 0

@@ -19,7 +19,9 @@ from balsadb.storage.state.rocksdb import Compaction
 from balsadb.storage.state.usage import Usage
 from balsadb.storage.wal.log import Wal
 
-LOOK_SECONDS: Final = 0.25
+RESTING_LOOK_SECONDS: Final = 0.9
+"""A measurement stays valid for this long while nothing is written and the disk has plenty of room."""
+LOOK_SECONDS: Final = 0.2
 """Interval between measurements. Under load there is also one for every checkpoint."""
 RECLAIM_SECONDS: Final = 1.0
 PAUSED_RECLAIM_SECONDS: Final = 5.0
@@ -84,7 +86,9 @@ class DiskGuard:
         self._is_for_shards = False
         self._live = LiveSize(checkpoints.store)
         self.budget = Budget()
-        self._looking = Periodic("measuring the disk", LOOK_SECONDS, self.look)
+        self._valid_until = 0.0
+        self._applied_index = 0
+        self._looking = Periodic("measuring the disk", LOOK_SECONDS, self._look_if_due)
 
     def start(self) -> None:
         """Measure now, and periodically from now on."""
@@ -95,6 +99,15 @@ class DiskGuard:
     def stop(self) -> None:
         """Stop measuring."""
         self._looking.stop()
+
+    def _look_if_due(self) -> None:
+        replica = self._replica
+        is_unchanged = replica.rest.is_on and replica.view.applied_index == self._applied_index
+        has_room = self.budget.compaction is Compaction.LAZY and not self.budget.is_low
+        if not (is_unchanged and has_room and monotonic() < self._valid_until) or self._is_copied():
+            self._applied_index = replica.view.applied_index
+            self._valid_until = monotonic() + RESTING_LOOK_SECONDS
+            self.look()
 
     def look(self) -> None:
         """Measure the disk, and adapt the node to the result."""

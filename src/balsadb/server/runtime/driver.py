@@ -151,6 +151,8 @@ class Driver:
         """Deliver a peer's messages. A malformed one raises ProtocolError and has no effect."""
         self.replica.tell_time(self._clock.monotonic_ms(), self._clock.wall_ms())
         try:
+            if self.ticker.is_resting:
+                self.ticker.catch_up(self.replica.now_ms, self.replica.wall_ms)
             for message in messages:
                 if type(message) is _SUBSCRIBER_REPORT:
                     self.on_subscribers(message)
@@ -165,6 +167,8 @@ class Driver:
             stop_for(error)
         if self.replica.has_work:
             self.wake()
+        elif self.ticker.is_resting and not self._awake:
+            self.ticker.plan()
 
     def _on_call(self) -> None:
         self._called = False
@@ -179,12 +183,16 @@ class Driver:
         self._turning = True
         try:
             began = self._turn_began = self._clock.seconds()
+            if self.ticker.is_resting:
+                self.ticker.catch_up(self._clock.monotonic_ms(), self._clock.wall_ms())
             prefetch = self._decide().prefetch if self._deciding else None
             if self.clients is not None:
                 self.clients.flush()
             # The replies have left, so what follows delays none of them.
             if prefetch is not None:
                 self.state.prefetch(prefetch)
+            if self.ticker.is_resting:
+                self.ticker.plan()
             self.on_measure(began)
             if not self._awake and self._checkpoints is not None:
                 self._checkpoints.pause()

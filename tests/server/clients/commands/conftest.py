@@ -61,13 +61,13 @@ class FakeRegistry:
         )
         self.acl_log = AclLog(node.wall_ms, describe)
         self.key_frequency = KeyFrequency()
-        self.heartbeats = Heartbeats({}, lambda: 0)
+        self.heartbeats = Heartbeats({})
         self.counts = CommandCounts()
         self.clients_max = 50
         self.sweeper = FakeSweeper()
         self.hidden: set[bytes] = set()
         """Keys to which no client has the right."""
-        self.pause = Pause(SimpleNamespace(now_ms=0))
+        self.pause = Pause(SimpleNamespace(), lambda: 0)
 
     def clients(self) -> Sequence[ClientState]:
         return self._node.connections

@@ -27,7 +27,9 @@ class CutOffClients:
         self._sweeps = 0
         """Sweeps since the node has been cut off for long."""
         self._told = False
-        self.sweeping = Periodic("closing clients of a cut-off node", SWEEP_SECONDS, self.sweep)
+        self.sweeping = Periodic(
+            "closing clients of a cut-off node", SWEEP_SECONDS, self.sweep, lambda: replica.rest.is_on
+        )
 
     def listeners(self) -> list[Client]:
         """Return the subscribers and client-side caches."""

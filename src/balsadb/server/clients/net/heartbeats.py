@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import asyncio
+from collections.abc import Mapping
 from os import urandom
 from typing import Final
 
@@ -14,20 +15,22 @@ HEARTBEAT_MS: Final = 200
 """Interval between two heartbeats on a connection that waits."""
 PARTS: Final = 4
 """The connections are served in this many parts, so that thousands of writes don't stall the node at once."""
+FEW: Final = 64
+"""Up to this many waiting connections are served all at once, which saves wake-ups."""
 TOKEN_BYTES: Final = 8
 
 
 class Heartbeats:
     """The connections of one node that have asked for heartbeats."""
 
-    def __init__(self, connections: Mapping[int, Client], now_ms: Callable[[], int]) -> None:
+    def __init__(self, connections: Mapping[int, Client]) -> None:
         self._connections = connections
         self._parts: list[dict[int, Client]] = [{} for _ in range(PARTS)]
         """The connections that may be waiting, by id. Idle ones are left out, so that they cost nothing."""
         self._step = 0
         """The time of the last sweep, in steps of `HEARTBEAT_MS / PARTS`."""
         self.sweeping = Periodic(
-            "sending heartbeats", HEARTBEAT_MS / PARTS / 1000, lambda: self.sweep(now_ms())
+            "sending heartbeats", HEARTBEAT_MS / PARTS / 1000, self._sweep_now, self._are_few
         )
 
     def add(self, client: ClientState) -> bytes:
@@ -60,6 +63,13 @@ class Heartbeats:
     def connections(self) -> list[Client]:
         """Return the connections that have asked for heartbeats, except for idle ones."""
         return [connection for part in self._parts for connection in part.values()]
+
+    def _sweep_now(self) -> None:
+        # The timer aims at the start of a step on the loop's clock, and may fire a little early.
+        self.sweep(int(asyncio.get_running_loop().time() * 1000) + HEARTBEAT_MS // PARTS // 2)
+
+    def _are_few(self) -> bool:
+        return sum(len(part) for part in self._parts) <= FEW
 
     def sweep(self, now_ms: int) -> None:
         """Serve the parts that are due. The clock decides, because a busy node's timers fire late."""

@@ -96,7 +96,7 @@ class ClientRegistry:
         self.sweeper: Sweeper = Sweeper(
             self._connections, self.buffers, self.scheduler, self.replica, idle_ms_max
         )
-        self.heartbeats: Heartbeats = Heartbeats(self._connections, clock.monotonic_ms)
+        self.heartbeats: Heartbeats = Heartbeats(self._connections)
         self.cut_off = CutOffClients(self._connections, self.heartbeats, self.replica)
         self._barriers: list[ReadBarrier] = []
         """The node's own read barriers that completed in this turn."""
@@ -107,7 +107,9 @@ class ClientRegistry:
         self.subscribers = SubscriberCounts(
             self.subscriptions, self.replica.view.id, self.replica.boot, self._counting_peers, self._report
         )
-        self._reporting = Periodic("reporting subscribers", STEP_SECONDS, self.subscribers.step)
+        self._reporting = Periodic(
+            "reporting subscribers", STEP_SECONDS, self.subscribers.step, self.subscribers.is_settled
+        )
         driver.on_subscribers = self.subscribers.take
         self.tracking = Tracking(self._push, self._find, self._may_see, self.replica.track)
         driver.on_touched = self.tracking.tell
@@ -117,8 +119,9 @@ class ClientRegistry:
         """The cluster's eviction policies, as `key_frequency` was last told them."""
         self.slow_log: SlowLog = SlowLog(clock.wall_ms, self.replica.time_commands)
         self.acl_log = AclLog(clock.wall_ms, describe)
-        self.pause = Pause(self.replica)
+        self.pause = Pause(self.replica, clock.monotonic_ms)
         driver.clients = self
+        driver.ticker.needs_turns = lambda: self.pause.active or self.scheduler.has_clients
 
     @property
     def periodic(self) -> list[Periodic]:

@@ -68,6 +68,11 @@ class Scheduler:
         """Whether the node has too many requests in flight to take more from heavy readers."""
         return self._requests.held_bytes > HEAVY_HELD_BYTES_HIGH and self._share.is_contended
 
+    @property
+    def has_clients(self) -> bool:
+        """Whether any client waits for a turn."""
+        return bool(self._waiting or self._held_back or self._gathering or self._writing)
+
     def holds_back(self, connection: Client) -> bool:
         """Let a heavy reader's input wait for memory, unless it is its turn; tell whether it waits."""
         if connection is self._released and not self.is_crowded:

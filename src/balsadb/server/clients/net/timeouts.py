@@ -17,7 +17,7 @@ from balsadb.server.telemetry.event_log import event_log
 
 SWEEP_SECONDS: Final = 1.0
 """Interval between checks for stuck clients."""
-SWEEP_PARTS: Final = 16
+SWEEP_PARTS: Final = 20
 """A sweep is split into this many parts, so that checking ten thousand clients does not stall the node."""
 GIVE_BACK_BYTES: Final = 16 * 1024 * 1024
 """When client buffers have shrunk by this much, free memory is returned to the OS. Otherwise it stays in the
@@ -41,7 +41,9 @@ class Sweeper:
         self._replica = replica
         self.idle_ms_max = idle_ms_max
         """A client that is idle for this long is closed; 0 turns the timeout off."""
-        self._sweeping = Periodic("looking after clients", SWEEP_SECONDS / SWEEP_PARTS, self._sweep)
+        self._sweeping = Periodic(
+            "looking after clients", SWEEP_SECONDS / SWEEP_PARTS, self._sweep, lambda: replica.rest.is_on
+        )
         self._to_sweep: list[list[Client]] = []
         """The batches of clients that the current sweep has yet to check."""
         self.active: set[Client] = set()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from balsadb.replica.replica import Replica
@@ -13,7 +14,8 @@ _DATA: Final = frozenset({RequestKind.READ, RequestKind.STALE_READ, RequestKind.
 class Pause:
     """Holds requests back during a CLIENT PAUSE, except local commands and RAFT membership commands."""
 
-    def __init__(self, replica: Replica) -> None:
+    def __init__(self, replica: Replica, now_ms: Callable[[], int]) -> None:
+        self._now_ms = now_ms
         self._replica = replica
         self._until_ms = 0
         self._kinds: frozenset[RequestKind] = frozenset()
@@ -24,7 +26,7 @@ class Pause:
 
     def begin(self, milliseconds: int, writes_only: bool) -> None:
         """Start holding requests. A second pause can extend the first but not shorten it."""
-        self._until_ms = max(self._until_ms, self._replica.now_ms + milliseconds)
+        self._until_ms = max(self._until_ms, self._now_ms() + milliseconds)
         self._kinds = frozenset({RequestKind.WRITE}) if writes_only else _DATA
         self.active = True
 
@@ -42,7 +44,7 @@ class Pause:
     @property
     def is_over(self) -> bool:
         """Whether the pause has timed out."""
-        return self._replica.now_ms >= self._until_ms
+        return self._now_ms() >= self._until_ms
 
     def takes(self, request: Request) -> bool:
         """Hold a request if the pause applies to it; return whether it was held."""

@@ -108,6 +108,11 @@ class SubscriberCounts:
             if receiver.unsent or receiver.is_fresh or self._steps % REPORT_STEPS == 0:
                 self._report(peer, receiver)
 
+    def is_settled(self) -> bool:
+        """Tell whether every peer has been told all counts, so that the next steps are not urgent."""
+        is_starting = self._steps < SILENT_STEPS_MAX
+        return not (is_starting or any(one.unsent or one.is_fresh for one in self._receivers.values()))
+
     def _begin(self, receiver: _Receiver) -> _Receiver:
         receiver.unsent = dict.fromkeys(
             [(int(kind), name) for kind in Kind for name in self._local.names(kind)]
