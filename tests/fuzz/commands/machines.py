@@ -204,7 +204,7 @@ class Machines:
             store.prefetched(prefetch.keys[: len(records)], records, store.cache.evictions)
             room = prefetch.room
 
-    def _check_search(self, step: Step) -> None:
+    def _check_search(self, step: Step) -> bytes:
         self._state = self._state or State(self.warm, step.database)
         replies = []
         for machine in (self.warm, self.cold):
@@ -215,6 +215,7 @@ class Machines:
                 self.checker.check(step.question, reply, [self._state])
             replies.append(encoded(reply))
         require(replies[0] == replies[1] or "KNN" in step.question.features, "equal replies", *replies)
+        return replies[0]
 
     def _check_usage(self, key: bytes, step: Step) -> None:
         usage = self._read([b"MEMORY", b"USAGE", key, b"SAMPLES", b"0"], step)

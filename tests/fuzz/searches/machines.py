@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import sys
 from contextlib import closing
+from unittest.mock import patch
 
 from greenlet import getcurrent, greenlet
 
@@ -15,7 +16,7 @@ from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.store.metadata import decode_metadata
 from balsadb.sim.search.model.corpus import State
 from balsadb.sim.search.queries import Question
-from fuzz.commands.machines import Machines, raise_failed_read, require, write_all
+from fuzz.commands.machines import Machines, encoded, no_cycles, raise_failed_read, require, write_all
 from fuzz.commands.steps import Do, Step
 
 
@@ -96,6 +97,23 @@ class SearchMachines(Machines):
         for search in self._suspended:
             search.view.space.meter.on_interval = None
             search.task.throw()
+
+    def _check_search(self, step: Step) -> bytes:
+        """Also require the very same reply from a node that can't import numpy."""
+        expected = super()._check_search(step)
+        if b"$v" in step.question.argv[2]:
+            return expected
+        argv = step.question.signed(self.cold, step.database)
+        cache = self.cold.state.search_cache
+        with patch.multiple(cache, has_numpy=False, numpy_problem=b"refused"), no_cycles():
+            reply = self.cold.read(argv)
+        raise_failed_read(self.cold.observed)
+        if step.question.argv[0] == b"FT.AGGREGATE":  # whose order is not specified
+            self.checker.check(step.question, reply, [self._state])
+        else:
+            require(encoded(reply) == expected, "equal without numpy", encoded(reply), expected)
+        self.checker.counts["searches without numpy"] += 1
+        return expected
 
     def _check_entry(self, step: Step, replies: list[Reply]) -> None:
         """The model trusts the order in which documents were indexed, so check that others keep theirs."""

@@ -17,3 +17,4 @@ def test_searches_equal_the_model_in_every_situation():
             break
     assert find_unreached(counts) == []
     assert counts["aborted searches"]
+    assert counts["searches without numpy"]

@@ -286,11 +286,15 @@ def test_a_long_question_leaves_the_live_state_before_it_reads_a_word(sizes, pag
     assert not pages_read
 
 
-def test_without_numpy_only_words_are_refused():
+def test_without_numpy_words_have_the_same_answer_and_only_their_rows_are_read(cost):
     fed = filled(200)
+    question = search('"rare word"', "WITHSCORES")
+    expected = fed.read(question)
+    fed.machine.state.search_cache.has_numpy = False
     fed.machine.state.search_cache.numpy_problem = b"too old"
     assert fed.read(search("@kind:{k1}", "NOCONTENT SORTBY n DESC LIMIT 0 1")) == [67, b"d199"]
-    assert "by words needs numpy" in fed.read(search("word"))
+    assert fed.read(question) == expected
+    assert cost(fed, question)[1] == 40
 
 
 def test_thousands_of_entries_for_a_word_in_few_documents_leave_it_rare(fed):

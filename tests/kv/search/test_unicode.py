@@ -9,7 +9,7 @@ import pytest
 
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import CURRENT
-from balsadb.kv.search import expansion, rows
+from balsadb.kv.search import expansion, matching, rows
 from balsadb.kv.search.words.tokenizers import encoded
 from kv.conftest import RAISE_LEVEL, Fed
 
@@ -64,7 +64,7 @@ CASES = [
     # Symbols
     ("🙏", "", "a"),
     ('🙏* *🙏* "🙏" $w', "PARAMS 2 w 🙏", "a"),
-    ("%🍕%", "", "h"),
+    ("%🍕%", "", "abcghi"),  # one edit from any single character
     ("pizza -🍕", "", "i"),
     ("pizza🍕", "", "hi"),
     ('"100 pizza party"', "", "hi"),
@@ -118,7 +118,8 @@ CASES = [
     ("*IT行业*", "", "h"),
     ("京都 東京 cafe", "SLOP 0 INORDER", "e"),
     ("cafe 東京", "SLOP 0", "e"),
-    ("京都 cafe", "SLOP 1 INORDER", ""),
+    ("京都 cafe", "SLOP 0 INORDER", "e"),  # counted in undivided words
+    ("都 cafe", "SLOP 1 INORDER", ""),
     ("東京 都の大学で iphone", "SLOP 0 INORDER", "d"),
     ("東京都 大学で", "SLOP 0", ""),
     ("東京都 大学で", "SLOP 1", "d"),
@@ -129,6 +130,11 @@ CASES = [
 @pytest.mark.parametrize(("query", "options", "found"), CASES)
 def test_a_query_finds_its_words(texts, query, options, found):
     assert find(texts, query, options) == found
+
+
+def test_a_node_without_numpy_finds_the_same(texts, monkeypatch):
+    monkeypatch.setattr(matching, "has_numpy", lambda _: False)
+    assert [(query, options, find(texts, query, options)) for query, options, _ in CASES] == CASES
 
 
 def test_an_expansion_that_is_too_large_to_list_finds_the_same(texts, monkeypatch):
@@ -154,7 +160,7 @@ def test_chinese_words_are_not_expanded_by_accents(texts, monkeypatch):
 
 def test_a_stop_word_is_dropped_in_each_spelling(fed):
     fed.batch("FT.CREATE i STOPWORDS 3 FU\u0308R daß 我们 SCHEMA t TEXT", "HSET a t für,daß,Katzen,我们的")
-    assert [find(fed, query) for query in ("für", "dass", "fur katzen", "我")] == ["", "", "a", "a"]
+    assert [find(fed, query) for query in ("fur", "dass", "fur katzen", "我")] == ["", "", "a", "a"]
 
 
 def test_accents_count_for_the_stem(fed):

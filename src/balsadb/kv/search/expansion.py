@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.schema import NO_STEM
-from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, field_of, words_in
+from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, field_of, is_word, undivided_in, words_in
 from balsadb.kv.search.text_conditions import Word
 from balsadb.kv.search.words.stem_cache import stem_table
 from balsadb.kv.search.words.stems import (
@@ -31,12 +31,17 @@ WORDS_MAX: Final = 65_536
 LISTED_MAX: Final = 65_536
 """Once a query's expansions have listed this many terms, further ones test each word that they meet."""
 _FIRST_LETTERS: Final = re.compile(rb"[\0-\x7f]*")
+_REWRITTEN_BYTES: Final = 2
+"""So much of a stem's end may differ from its words, as in "die" and "dying"."""
+_RANGE_BYTES: Final = 160
+_Kind: TypeAlias = Callable[[int], bytes]
+"""Gives the prefix of a field's terms."""
 _Test: TypeAlias = Callable[[bytes], bool]
 """Tells whether a query's word stands for a term."""
 
 
 class Expansion:
-    """Makes the conditions for the words of one query. All of them compare folded words."""
+    """Makes the conditions for the words of one query. Most of them compare folded words."""
 
     def __init__(self, space: Keyspace, index: Index) -> None:
         self._space = space
@@ -102,20 +107,31 @@ class Expansion:
 
     def similar(self, word: bytes, distance: int) -> Word:
         """Return the condition for the words within a Levenshtein distance."""
-        letters = decoded(self._fold(word))
+        pieces, is_similar = self._similarity(self._fold(word), distance)
+
+        def passes(term: bytes) -> bool:
+            folded = self._folded(term)
+            # Folding can add edits, as from "œ" to "oe".
+            return is_similar(folded) or (folded != term[FIELD_BYTES:] and is_similar(term[FIELD_BYTES:]))
+
+        return self._word([], self._having(pieces), [b""], passes)
+
+    def _similarity(self, word: bytes, distance: int) -> tuple[list[bytes], _Test]:
+        """Return pieces of which each similar word has one, and a test for words with WORD_END."""
+        letters = decoded(word)
         distinct = set(letters)
         # Each edit touches one piece, so one piece is in every similar word.
         cuts = [len(letters) * at // (distance + 1) for at in range(distance + 2)]
         pieces = [encoded(letters[start:end]) for start, end in pairwise(cuts)]
 
-        def is_similar(term: bytes) -> bool:
-            theirs = decoded(self._folded(term)[:-1])
+        def is_similar(ended: bytes) -> bool:
+            theirs = decoded(ended[:-1])
             if abs(len(theirs) - len(letters)) > distance or len(distinct.difference(theirs)) > distance:
                 return False
             self._meter.add(1 + len(theirs) * len(letters) // 16)
             return bool(theirs) and edit_distance(letters, theirs) <= distance
 
-        return self._word([], self._having(pieces), [b""], is_similar)
+        return pieces, is_similar
 
     def _beginning(self, prefix: bytes) -> Word:
         ranges = self._ranges(prefix)
@@ -130,12 +146,74 @@ class Expansion:
         """Return the folded word of a term, with WORD_END."""
         return term[FIELD_BYTES:] if term.isascii() else self._fold(term[FIELD_BYTES:-1]) + WORD_END
 
+    # ------------------------------------------------------------------ as the ASCII tokenizer compares
+
+    def undivided_prefixed(self, prefix: bytes) -> Word:
+        """Return the condition for the undivided words that begin with a prefix."""
+        index = self._index
+        self._meter.add(len(self.fields))
+        self._meter.reserve(len(self.fields) * (_RANGE_BYTES + 2 * len(prefix)))
+        starts = [undivided_in(field) + prefix for field in self.fields if prefix]
+        return Word(
+            _range(one) for one in starts if index.unindexed is not None or any(index.vocabulary(one))
+        )
+
+    def undivided_stemmed(self, word: bytes, language: bytes) -> Word:
+        """Return the condition for the other undivided words that begin like a word, and have its stem."""
+        schema = self._index.schema
+        [stem] = stemmer(language, ASCII)(word)
+        stems_of = stemmer(schema.language, ASCII)
+        fields = [one for one in self.fields if NO_STEM not in schema.fields[one].flags]
+        prefix = word[: max(1, len(stem) - _REWRITTEN_BYTES)]
+
+        def passes(term: bytes) -> bool:
+            return term[FIELD_BYTES:-1] != word and stem in stems_of(term[FIELD_BYTES:-1])
+
+        listed = self._list(self._keys(fields, [prefix], undivided_in), passes)
+        if listed is None:
+            return Word([_range(undivided_in(field) + prefix) for field in fields], passes)
+        return Word(listed)
+
+    def undivided_containing(self, part: bytes, at_end: bool, in_all: bool) -> Word:
+        """Like `containing` without folding, for the undivided words, or `in_all` words but pairs."""
+        part += WORD_END * at_end
+        return self._unfolded([part], lambda ended: part in ended and ended != WORD_END, in_all)
+
+    def undivided_similar(self, word: bytes, distance: int, in_all: bool) -> Word:
+        """Like `similar` without folding, for the undivided words, or `in_all` words but pairs."""
+        return self._unfolded(*self._similarity(word, distance), in_all)
+
+    def _unfolded(self, pieces: list[bytes], test: _Test, in_all: bool) -> Word:
+        def passes(term: bytes) -> bool:
+            return not (is_word(term) and paired_characters(term[FIELD_BYTES:-1])) and test(
+                term[FIELD_BYTES:]
+            )
+
+        kinds = [undivided_in, words_in] if in_all else [undivided_in]
+        candidates = (terms for kind in kinds for terms in self._having(pieces, kind))
+        if (listed := self._list(candidates, passes)) is not None:
+            return Word(listed)
+        self._meter.reserve(len(self.fields) * len(kinds) * _RANGE_BYTES)
+        return Word([_range(kind(field)) for kind in kinds for field in self.fields], passes)
+
+    def either(self, one: Word, other: Word) -> Word:
+        """Return one word with the forms of two."""
+
+        def passes(term: bytes) -> bool:
+            return any(word.first_in([term], self._meter) for word in (one, other))
+
+        if not other.ranges:
+            return one
+        return Word([*one.ranges, *other.ranges], passes if one.check or other.check else None)
+
     # ------------------------------------------------------------------ the vocabulary
 
-    def _keys(self, fields: list[int], prefixes: Iterable[bytes]) -> Iterator[list[bytes]]:
+    def _keys(
+        self, fields: list[int], prefixes: Iterable[bytes], kind: _Kind = words_in
+    ) -> Iterator[list[bytes]]:
         for prefix in prefixes:
             for field in fields:
-                for keys in self._index.vocabulary(words_in(field) + prefix):
+                for keys in self._index.vocabulary(kind(field) + prefix):
                     self._meter.add(1 + len(keys) // 8)
                     yield keys
 
@@ -144,9 +222,9 @@ class Expansion:
         for keys in () if self._index.tokenizer is ASCII else self._keys(self.fields, [prefix]):
             yield [term_of(key) for key in keys if key.find(0, FIELD_BYTES, -1) >= 0]
 
-    def _having(self, parts: list[bytes]) -> Iterator[list[bytes]]:
+    def _having(self, parts: list[bytes], kind: _Kind = words_in) -> Iterator[list[bytes]]:
         """Yield at least the terms that have any of some parts once they are folded."""
-        for keys in self._keys(self.fields, [b""]):
+        for keys in self._keys(self.fields, [b""], kind):
             joined = b"".join(keys)
             found = {key for part in parts if part in joined for key in keys if key.find(part) >= 0}
             yield sorted(map(term_of, found))
@@ -160,15 +238,14 @@ class Expansion:
 
         Those of the vocabulary are in `ranges`, or among the `candidates`.
         """
-        # The vocabulary of an unfinished index lacks the words of the remaining keys.
-        listed = self._list(candidates, passes) if self._index.unindexed is None else None
-        if listed is None:
+        if (listed := self._list(candidates, passes)) is None:
             return Word(self._unfolded_ranges(prefixes), passes)
-        terms = sort(self._meter, list(listed))
-        return Word([*ranges, *convert(self._meter, terms, lambda some: list(map(_range, some)))])
+        return Word([*ranges, *listed])
 
-    def _list(self, candidates: Iterable[list[bytes]], passes: _Test) -> set[bytes] | None:
-        """Return the candidates that pass a test; None if the query has too many."""
+    def _list(self, candidates: Iterable[list[bytes]], passes: _Test) -> list[Range] | None:
+        """Return the ranges of the candidates that pass a test; None if they can't be listed."""
+        if self._index.unindexed is not None:  # the vocabulary lacks the words of the remaining keys
+            return None
         found: set[bytes] = set()
         for terms in candidates:
             self._meter.add(len(terms) // 2)
@@ -176,7 +253,7 @@ class Expansion:
             if found and self._listed + len(found) > LISTED_MAX:
                 return None
         self._listed += len(found)
-        return found
+        return convert(self._meter, sort(self._meter, list(found)), lambda some: list(map(_range, some)))
 
     def _unfolded_ranges(self, prefixes: list[bytes]) -> list[Range]:
         """Return ranges with at least the terms that have any of some prefixes once they are folded."""

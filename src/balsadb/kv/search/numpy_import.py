@@ -22,11 +22,11 @@ def has_numpy(space: Keyspace) -> bool:
     return cache.has_numpy
 
 
-def require_numpy(space: Keyspace, what: bytes) -> None:
-    """Raise CommandFailed unless a search by words or vectors can use numpy."""
+def require_numpy(space: Keyspace) -> None:
+    """Raise CommandFailed unless a search by vectors can use numpy."""
     if not has_numpy(space):
         problem = space.state.search_cache.numpy_problem
-        raise search_error(b"ERR a search by %b needs numpy, which this node can't import: %b", what, problem)
+        raise search_error(b"ERR a search by vectors needs numpy, which this node can't import: %b", problem)
 
 
 def _try_numpy(meter: WorkMeter) -> bytes:

@@ -24,7 +24,7 @@ from balsadb.kv.search.options import QueryOptions, check_unlogged
 from balsadb.kv.search.scanner import NESTING_MAX, Scanner
 from balsadb.kv.search.schema import NO_INDEX, TEXT
 from balsadb.kv.search.scoring import Scorer
-from balsadb.kv.search.text_conditions import ANY_SLOP, Near
+from balsadb.kv.search.text_conditions import ANY_SLOP, Dispensable, Near, Parts, Word
 from balsadb.kv.search.value_query import (
     NO_WILDCARDS,
     WILDCARD,
@@ -43,7 +43,7 @@ from balsadb.kv.search.vector_query import (
     parse_nearest,
     parse_within,
 )
-from balsadb.kv.search.word_query import SUFFIX, Parts, WordParser, literal, near, positioned
+from balsadb.kv.search.word_query import SUFFIX, WordParser, literal
 from balsadb.kv.state.keyspace import Keyspace
 
 VECTOR_CLAUSES_MAX: Final = 16
@@ -120,9 +120,12 @@ class _Parser:
 
     def _intersection(self, parts: list[Condition]) -> Condition:
         slop, in_order = self._options.slop, self._options.in_order
+        if all(isinstance(part, Dispensable) for part in parts):
+            return parts[0] if len(parts) == 1 else AllOf(parts)  # they have no positions of their own
+        parts = [part for part in parts if not isinstance(part, Dispensable)]
         if len(parts) == 1 and not isinstance(parts[0], Parts):
             return parts[0]
-        return near(parts, slop, in_order) if in_order or slop != ANY_SLOP else AllOf(parts)
+        return self._words.near(parts, slop, in_order) if in_order or slop != ANY_SLOP else AllOf(parts)
 
     def _single(self) -> Condition | None:
         scanner = self._scanner
@@ -171,9 +174,10 @@ class _Parser:
             elif number >= 0:
                 slop = int(number)
         if condition is not None and (in_order or slop != ANY_SLOP):
-            condition = positioned(condition, slop, in_order)
+            condition = self._words.positioned(condition, slop, in_order)
             if isinstance(condition, Near):
-                return Near(condition.parts, slop, in_order, weight * condition.weight)
+                condition.weight *= weight
+                return condition
         return condition if condition is None or weight == 1 else AllOf([condition], weight)
 
     # ------------------------------------------------------------------ fields
@@ -199,7 +203,12 @@ class _Parser:
         condition = self._single()
         if self._options.dialect > 1:  # in dialect 1 a field applies to the words after it too
             self._fields = self._group_fields
-        return condition or NOTHING  # dropping it would widen a filter, also that of a deletion
+        # Dropping it would widen a filter, also that of a deletion.
+        return (
+            Word(condition.ranges, condition.check)
+            if isinstance(condition, Dispensable)
+            else condition or NOTHING
+        )
 
     def _within(self, name: bytes) -> Condition:
         if len(self._clauses) >= VECTOR_CLAUSES_MAX:

@@ -35,11 +35,13 @@ from balsadb.kv.search.terms import (
     missing,
     normal_tag,
     parse_place,
+    undivided_in,
     values_of,
     words_in,
 )
 from balsadb.kv.search.vector_format import VectorFormat
 from balsadb.kv.search.words.tokenizers import ASCII
+from balsadb.kv.search.words.undivided import stretches
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.pages import HASH, Collection
 from balsadb.kv.types.geohash import score_of
@@ -95,7 +97,7 @@ class _RowBuilder:
         self._document = None if value.kind == HASH else Document(space, text_of(value), _STEPS_MIN)
         self._terms = _first_expiry(Hash(space, value), index.schema) if has_deadlines(value) else set()
         self._vectors: dict[bytes, int | bytes] = {}
-        self._term_bytes = self._text_bytes = 0
+        self._term_bytes = self._text_bytes = self._word_bytes = 0
 
     def build(self, key: bytes, old: Row | None) -> Row:
         digest = blake2b(digest_size=16, person=b"texts")
@@ -132,26 +134,46 @@ class _RowBuilder:
 
     def _read_words(self) -> TextBuilder | None:
         found = TextBuilder()
-        size = 0
         for number, field in enumerate(self._schema.fields):
             for value in self._values(field) if field.type == TEXT and NO_INDEX not in field.flags else ():
                 found.add_gap()
-                for words in self._words_of(_text(value)):
-                    found.add(words_in(number), words)
-                    self._check_terms(found.terms)
-                    if (size := size + len(b"".join(words))) > WORDS_BYTES_MAX:
-                        raise _Unfit(b"the document has more than %d bytes of words" % WORDS_BYTES_MAX)
+                self._add_text(found, number, _text(value))
         return found if found.terms else None
 
-    def _words_of(self, text: bytes) -> Iterator[list[bytes]]:
+    def _add_text(self, found: TextBuilder, field: int, text: bytes) -> None:
+        meter = self._space.meter
+        stop_words = self._begin_text(text)
+        prefix = words_in(field)
+        overlaid = undivided_in(field)
+        for undivided, parts in stretches(text, self._tokenizer, self._schema.stop_words, meter):
+            if undivided:
+                second = found.position + 1
+                found.overlay(overlaid, undivided, second - 1, second)
+            for some in parts:
+                meter.add(len(some) // 8)
+                words = [word for word in some if word not in stop_words]
+                found.add(prefix, words)
+                if undivided:
+                    end = found.position
+                    found.overlay(overlaid, b"", max(second, end - len(words)), end)
+                self._check_words(found, words)
+        if symbols := self._tokenizer.symbols(text, meter):
+            # The gap after them is marked instead of the first, whose position an undivided word may have.
+            found.overlay(overlaid, b"", found.position + 1, found.position + 1 + len(symbols))
+            found.add(prefix, symbols)
+            self._check_words(found, symbols)
+
+    def _check_words(self, found: TextBuilder, added: list[bytes]) -> None:
+        self._check_terms(found.terms)
+        self._word_bytes += len(b"".join(added))
+        if self._word_bytes > WORDS_BYTES_MAX:
+            raise _Unfit(b"the document has more than %d bytes of words" % WORDS_BYTES_MAX)
+
+    def _begin_text(self, text: bytes) -> frozenset[bytes]:
+        """Count the steps of a text, and return the words to drop from it."""
         self._space.count_items(1 + len(text) // 16)
         self._space.meter.add(1)
-        stop_words = self._tokenizer.stop_words(self._schema.stop_words)
-        for words in self._tokenizer.words(text, self._space.meter):
-            self._space.meter.add(len(words) // 8)
-            yield [word for word in words if word not in stop_words]
-        if symbols := self._tokenizer.symbols(text, self._space.meter):
-            yield symbols
+        return self._tokenizer.stop_words(self._schema.stop_words)
 
     def _values(self, field: Field) -> list[Any]:
         """Return a field's values, without nulls and empty vectors. An array stands for its elements."""
@@ -214,8 +236,10 @@ class _LegacyRowBuilder(_RowBuilder):
             prefix = words_in(number)
             if words:
                 words.append(b"")
-            for some in self._words_of(text):
-                added = [prefix + word + WORD_END for word in some]
+            stop_words = self._begin_text(text)
+            for some in self._tokenizer.words(text, self._space.meter):
+                self._space.meter.add(len(some) // 8)
+                added = [prefix + word + WORD_END for word in some if word not in stop_words]
                 words += added
                 self._terms.update(added)
                 self._check_terms()

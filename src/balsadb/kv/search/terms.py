@@ -5,6 +5,8 @@
     field 01 number            8 bytes, as for the scores of a sorted set
     field 01 geohash           8 bytes
     field 02 word 00           a word of a text
+    field 03 word 00           an undivided word (`words.undivided`), at the position of its first part
+    field 03 00                is at the positions of the other parts, and of symbols
     FF FF time                 when a hash loses an indexed field, or its last field, by expiry; 8 bytes
 
 `field` is the field's number in 2 bytes. Terms are stored, so they depend on no library's version.
@@ -96,6 +98,11 @@ def values_of(field: int) -> bytes:
 def words_in(field: int) -> bytes:
     """Return the prefix of the terms of a field's words."""
     return field.to_bytes(2) + b"\2"
+
+
+def undivided_in(field: int) -> bytes:
+    """Return the prefix of the terms of a field's undivided words."""
+    return field.to_bytes(2) + b"\3"
 
 
 def is_word(term: bytes) -> bool:

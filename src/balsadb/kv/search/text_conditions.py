@@ -1,10 +1,13 @@
-"""The conditions on words, and on their positions. Only `evaluation` decides them: a row has no words."""
+"""The conditions on words, and on their positions. `evaluation` or `by_rows` decides them."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from balsadb.kv.search.conditions import AllOf, AnyOf, Condition, Not, Optional, Terms
+from balsadb.kv.search.schema import TEXT, Schema
+from balsadb.kv.search.terms import WORD_END, undivided_in
+from balsadb.kv.store.key_encoding import end_of
 from balsadb.kv.store.work_meter import WorkMeter
 
 ANY_SLOP: Final = 2**62
@@ -23,6 +26,24 @@ class Near(AllOf):
         super().__init__(parts, weight)
         self.slop = slop
         self.in_order = in_order
+        self.starts: list[list[Word]] = []
+        """The alternatives for the first part of each undivided word."""
+        self.counts_undivided = False
+        """Whether it is also met if `starts` begin undivided words with at most `slop` such between them."""
+        self.partless: list[Word] = []
+        """The undivided words among `starts` that have no parts, and so the position of the next word."""
+
+
+class Parts(AllOf):
+    """The words into which the tokenizer divides one word of a query."""
+
+
+class Pattern(AnyOf):
+    """A parameter or a word with `*` or `%`, divided or not. It has the position of its first part."""
+
+
+class Dispensable(Word):
+    """An undivided word of punctuation and stop words. It is dropped from an intersection with others."""
 
 
 class Characters(AllOf):
@@ -35,6 +56,12 @@ class Characters(AllOf):
 
 class Symbol(AllOf):
     """The word for a symbol, whose position is not that in the text."""
+
+
+def continuations(schema: Schema) -> Word:
+    """Return what is at each position at which no undivided word begins."""
+    terms = [undivided_in(at) + WORD_END for at, field in enumerate(schema.fields) if field.type == TEXT]
+    return Word((term, end_of(term)) for term in terms)
 
 
 def placed_words(near: Near, meter: WorkMeter) -> tuple[list[list[Word]], int]:
@@ -68,14 +95,19 @@ def words_among(condition: Condition, meter: WorkMeter) -> list[Word]:
     return list(found)
 
 
-def alternatives(condition: Condition, meter: WorkMeter) -> list[Word] | None:
-    """If a condition is a word or a union of words, return those."""
+def alternatives(condition: Condition, meter: WorkMeter, first_parts: bool = False) -> list[Word] | None:
+    """If a condition is a word or a union of words, return those. A divided one may give its first part."""
     found = []
     left = [condition]
     while left:
         meter.add(1)
         if isinstance(one := left.pop(), Word):
             found.append(one)
+        elif isinstance(one, Pattern):
+            firsts = [part.parts[0] if isinstance(part, Near) else part for part in one.parts]
+            found += [word for part in firsts for word in alternatives(part, meter, True) or ()]
+        elif first_parts and isinstance(one, (Parts, Characters)):
+            left.append(one.pairs[0] if isinstance(one, Characters) else one.parts[0])
         elif isinstance(one, Symbol):
             return None
         elif isinstance(one, AnyOf) or (isinstance(one, AllOf) and len(one.parts) == 1):

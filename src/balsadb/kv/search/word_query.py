@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import Final
 
@@ -14,10 +14,20 @@ from balsadb.kv.search.index import Index
 from balsadb.kv.search.options import QueryOptions
 from balsadb.kv.search.scanner import PARAMETER, QUOTED, Scanner
 from balsadb.kv.search.schema import INDEX_EMPTY
+from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, is_word
 from balsadb.kv.search.text import WORD, WORD_BYTES_MAX, normal_word, unescaped
-from balsadb.kv.search.text_conditions import Characters, Near, Symbol, Word
+from balsadb.kv.search.text_conditions import (
+    Characters,
+    Dispensable,
+    Near,
+    Parts,
+    Pattern,
+    Symbol,
+    Word,
+    alternatives,
+)
 from balsadb.kv.search.value_query import NO_EMPTY
-from balsadb.kv.search.words.tokenizers import ASCII, paired_characters
+from balsadb.kv.search.words.tokenizers import ASCII, decoded, paired_characters
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.util.repetition import Repetition
 
@@ -25,6 +35,9 @@ SUFFIX: Final = re.compile(rb"\*(?=[\w\x80-\xff\\$])")
 OPTIONAL_WORDS_MAX: Final = 3
 """How many words of a phrase may be stop words or not, depending on their accents. Each doubles its cost."""
 
+_AFTER_OPERATOR: Final = re.compile(rb"(?<=[-~])")
+"""A negation ends at any space. Elsewhere, one beyond ASCII is part of an undivided word."""
+_ATTRIBUTES: Final = re.compile(rb"[\s)]*=>\s*\{")
 _FUZZY: Final = re.compile(rb"%%{1,%d}" % DISTANCE_MAX)
 _MEANINGLESS: Final = rb"[\s,.!#&+/<>?^`\x00-\x1f\x7f]+|=(?!>)|AND(?=\s+[-@(~])"
 """Clients write AND, which Redis skips as a stop word."""
@@ -46,10 +59,6 @@ _BETWEEN_SPACES: Final = Repetition(rb"[^\s\\]+|\\[^\0]")
 _WORD_OBJECT_BYTES: Final = 64
 
 
-class Parts(AllOf):
-    """The words into which the tokenizer divides one word of a query."""
-
-
 class Readings(AnyOf):
     """What a word or a phrase may mean. The first reading is the literal one."""
 
@@ -58,29 +67,9 @@ class Readings(AnyOf):
         self.readings = readings
 
 
-def near(parts: list[Condition], slop: int, in_order: bool, weight: float = 1.0) -> Near:
-    """Return an intersection with a limit on positions, which applies only to parts that are single words."""
-    words: list[Condition] = []
-    for part in parts:
-        if isinstance(part, Readings) and not all(isinstance(one, Word) for one in part.readings):
-            words.append(part.readings[0] if isinstance(part.readings[0], Word) else part)
-        else:
-            words += part.parts if isinstance(part, Parts) else [part]
-    return Near(words, slop, in_order, weight)
-
-
 def literal(condition: Condition | None) -> Condition | None:
     """Return the first reading of a condition."""
     return condition.readings[0] if isinstance(condition, Readings) else condition
-
-
-def positioned(condition: Condition, slop: int, in_order: bool) -> Condition:
-    """Return an intersection or a phrase with another limit on positions, and anything else as it is."""
-    if isinstance(condition, Readings) and isinstance(literal(condition), AllOf):
-        return Readings([positioned(one, slop, in_order) for one in condition.readings])
-    if isinstance(condition, AllOf) and not isinstance(condition, (Characters, Symbol)):
-        return near(condition.parts, slop, in_order, condition.weight)
-    return condition
 
 
 class WordParser:
@@ -94,6 +83,7 @@ class WordParser:
         self._language = options.language
         self._quotes_may_group = options.dialect == 1 and not self._is_ascii
         self._stop_words = index.tokenizer.stop_words(options.stop_words)
+        self._listed = options.stop_words
         self._expansion = Expansion(space, index)
 
     def skip_punctuation(self) -> None:
@@ -110,7 +100,9 @@ class WordParser:
         marks = scanner.match(_FUZZY) or scanner.match(SUFFIX)
         is_parameter = scanner.sees(PARAMETER)
         is_fuzzy = marks.startswith(b"%")
-        text = scanner.value(WORD if self._is_ascii or is_fuzzy else _UNICODE_WORD)
+        text = scanner.value(
+            WORD if self._is_ascii or marks or not scanner.sees(_AFTER_OPERATOR) else _UNICODE_WORD
+        )
         if is_fuzzy:
             scanner.expect(marks)
             return self._fuzzy(text, len(marks))
@@ -119,11 +111,66 @@ class WordParser:
             return self._partial(text, bool(marks), is_prefix) or NOTHING
         units = self._units(self._words(text))
         if is_parameter and (len(units) != 1 or WORD.end(text) < len(text)):
-            return self._quoted(text)
-        return self._unmarked(text, units) or (NOTHING if is_parameter else None)
+            phrase = self._quoted(text)
+            if self._is_ascii or not text or WORD.end(text) < len(text):
+                return phrase
+            return self._either(phrase, self._with_stems(text, self._undivided(text) or Word([])))
+        if (found := self._unmarked(text, units)) is not None:
+            return found
+        if (word := self._undivided(text)) is None:
+            return NOTHING if is_parameter else None
+        word = self._with_stems(text, word)
+        return word if is_parameter else Dispensable(word.ranges, word.check)
+
+    def near(self, parts: list[Condition], slop: int, in_order: bool, weight: float = 1.0) -> Near:
+        """Return an intersection with a limit on positions, which applies only to single words."""
+        words: list[Condition] = []
+        starts = []
+        for part in parts:
+            one = part
+            if isinstance(part, Readings) and not all(isinstance(each, Word) for each in part.readings):
+                one = part.readings[0] if isinstance(part.readings[0], Word) else part
+            words += one.parts if isinstance(one, Parts) else [one]
+            meter = self._scanner.meter
+            if start := alternatives(one, meter, True) or alternatives(literal(one) or one, meter, True):
+                starts.append(start)
+        return self._starting(Near(words, slop, in_order, weight), starts)
+
+    def _starting(self, near: Near, starts: list[list[Word]]) -> Near:
+        near.starts = starts
+        near.counts_undivided = len(starts) > 1 and not self._is_ascii
+        if near.counts_undivided and near.in_order:
+            near.partless = [one for words in starts[:-1] for one in map(self._partless, words) if one.ranges]
+        return near
+
+    def _partless(self, word: Word) -> Word:
+        def passes(term: bytes) -> bool:
+            units = self._marked_units(term[FIELD_BYTES:-1].replace(b"\\", b"\\\\"))
+            return all(unit[0] in self._stop_words for unit in units) and (not word.check or word.check(term))
+
+        self._scanner.meter.add(len(word.ranges) // 16)
+        return Word([span for span in word.ranges if not is_word(span[0])], passes)
+
+    def positioned(self, condition: Condition, slop: int, in_order: bool) -> Condition:
+        """Return an intersection or a phrase with another limit on positions, and anything else as it is."""
+        if isinstance(condition, Readings) and isinstance(literal(condition), AllOf):
+            return Readings([self.positioned(one, slop, in_order) for one in condition.readings])
+        if not isinstance(condition, AllOf) or isinstance(condition, (Characters, Symbol)):
+            return condition
+        if isinstance(condition, Near) and (condition.slop, condition.in_order) == (slop, in_order):
+            return condition
+        near = self.near(condition.parts, slop, in_order, condition.weight)
+        return self._starting(near, condition.starts or near.starts) if isinstance(condition, Near) else near
 
     def _unmarked(self, text: bytes, units: list[list[bytes]]) -> Condition | None:
-        readings = [_all_of([self._whole(unit) for unit in units])]
+        parts = [self._whole(unit) for unit in units]
+        if (
+            parts
+            and isinstance(last := parts[-1], Word)
+            and not (text.isascii() or self._paired(units[-1][0]))
+        ):
+            parts[-1] = last if units == [[normal_word(text)]] else self._with_stems(text, last)
+        readings = [_all_of(parts)]
         if words := self._without_escapes(text):
             readings += self._phrases(words) if len(words) > 1 else [self._whole(words)]
         return self._with_symbols(text, _any_of(readings))
@@ -143,11 +190,21 @@ class WordParser:
     # ------------------------------------------------------------------ dividing
 
     def _words(self, text: bytes) -> list[bytes]:
+        meter = self._scanner.meter
+        if not (self._is_ascii or text.isascii() or self._stop_words.issuperset(self._listed)):
+            # A listed word that has parts is dropped only where it stands alone.
+            text = b" ".join([one for one in self._written(text) if normal_word(one) not in self._listed])
         words: list[bytes] = []
-        for some in self._tokenizer.words(text, self._scanner.meter):
-            self._scanner.meter.reserve(len(some) * _WORD_OBJECT_BYTES)
+        for some in self._tokenizer.words(text, meter):
+            meter.reserve(len(some) * _WORD_OBJECT_BYTES)
             words += some
         return words
+
+    def _written(self, text: bytes) -> Iterator[bytes]:
+        """Yield the undivided words of a text as they are written."""
+        for word in WORD.find_all(text):
+            self._scanner.meter.add(2)
+            yield word
 
     def _without_escapes(self, text: bytes) -> list[bytes]:
         """Return the words that a person may have typed before a library escaped the punctuation."""
@@ -202,7 +259,11 @@ class WordParser:
                 parts.append(self._whole(unit))
             else:
                 parts.append(self._expansion.similar(unit[0], distance))
-        return self._with_symbols(text, _all_of(parts))
+        divided = self._with_symbols(text, _all_of(parts))
+        if self._is_ascii or len(word := normal_word(text)) > FUZZY_BYTES_MAX:
+            return divided
+        in_all = self._is_changed(word, units)
+        return self._either(divided, self._expansion.undivided_similar(word, distance, in_all))
 
     def _partial(self, text: bytes, is_suffix: bool, is_prefix: bool) -> Condition | None:
         units = self._marked_units(text)
@@ -219,7 +280,40 @@ class WordParser:
                 parts.append(self._expansion.containing(unit[0], not open_end))
             else:
                 parts.append(self._expansion.prefixed(unit[0]))
-        return self._with_symbols(text, _all_of(parts))
+        divided = self._with_symbols(text, _all_of(parts))
+        if self._is_ascii:
+            return divided
+        word = normal_word(text)
+        if not is_suffix:
+            return self._either(divided, self._expansion.undivided_prefixed(word))
+        # A word with a paired character is always kept undivided.
+        in_all = self._is_changed(word, units) and not any(self._paired(unit[0]) for unit in units)
+        return self._either(divided, self._expansion.undivided_containing(word, not is_prefix, in_all))
+
+    def _is_changed(self, word: bytes, units: list[list[bytes]]) -> bool:
+        """Tell whether a pattern's parts may miss a word that the pattern itself matches."""
+        is_same = units == [[word]] and self._tokenizer.folded(word) == word and not self._paired(word)
+        return not (word.isascii() or (is_same and decoded(word).isalnum()))
+
+    def _either(self, divided: Condition | None, undivided: Word) -> Condition:
+        if isinstance(divided, Word):
+            return self._expansion.either(divided, undivided)
+        return undivided if divided is None else Pattern([divided, undivided])
+
+    def _with_stems(self, text: bytes, word: Word) -> Word:
+        """Add the forms of an undivided word, whose stem may end elsewhere than that of its last part."""
+        if self._is_ascii or self._language is None:
+            return word
+        return self._expansion.either(
+            word, self._expansion.undivided_stemmed(normal_word(text), self._language)
+        )
+
+    def _undivided(self, text: bytes) -> Word | None:
+        """Return the condition for a word whose parts are all dropped; None for a listed stop word."""
+        word = normal_word(text)
+        if self._is_ascii or word in self._listed:
+            return None
+        return self._expansion.undivided_prefixed(word + WORD_END)
 
     def _ignores_marks(self, word: bytes, units: int) -> bool:
         """Tell whether `*` and `%` don't apply. A document with the same text has dropped its stop words."""
@@ -238,10 +332,29 @@ class WordParser:
     def _quoted(self, text: bytes) -> Condition:
         if text:
             readings = [*self._phrases(self._words(text)), *self._phrases(self._without_escapes(text))]
-            return self._with_symbols(text, _any_of(readings)) or NOTHING
+            if not (self._is_ascii or text.isascii()):
+                self._note_starts(text, readings)
+            found = self._with_symbols(text, _any_of(readings))
+            return found or _all_of(list(map(self._undivided, self._written(text)))) or NOTHING
         if not any(INDEX_EMPTY in self._schema.fields[field].flags for field in self._expansion.fields):
             raise CommandFailed(NO_EMPTY)
         return Terms(self._expansion.exact(b"").ranges)  # not a word, since it has no position for SLOP
+
+    def _note_starts(self, text: bytes, readings: list[Condition]) -> None:
+        """Prepare the readings of a phrase for a `$slop`."""
+        if not self._scanner.sees(_ATTRIBUTES):
+            return
+        kept = (
+            [one for one in self._words(word) if one not in self._stop_words] for word in self._written(text)
+        )
+        starts = [[self._in_phrase(parts[0])] for parts in kept if parts]
+        for reading in readings:
+            if isinstance(reading, Near):
+                reading.starts = starts
+
+    def _in_phrase(self, word: bytes) -> Word:
+        """Return a word of a phrase. A single character is the last of its run, or the first of a pair."""
+        return self._expansion.prefixed(word) if self._paired(word) == 1 else self._expansion.exact(word)
 
     def _phrases(self, words: list[bytes]) -> list[Condition]:
         """Return the readings of a phrase. A document keeps "à" but drops "a", and each finds the other."""
@@ -265,10 +378,7 @@ class WordParser:
                 choices.append((expansion.exact(word), None))
                 optional += 1
             else:
-                # A single character is the last of its run, or the first of a pair.
-                choices.append(
-                    (expansion.prefixed(word) if self._paired(word) == 1 else expansion.exact(word),)
-                )
+                choices.append((self._in_phrase(word),))
         phrases: list[list[Condition]] = [[one for one in chosen if one] for chosen in product(*choices)]
         return [Near(parts, 0, True) if len(parts) > 1 else parts[0] for parts in phrases]
 

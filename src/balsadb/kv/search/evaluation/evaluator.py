@@ -8,13 +8,14 @@ from typing import Final
 import numpy as np
 
 from balsadb.kv.search.conditions import AllOf, AnyOf, Condition, Not, Optional, Source, Terms
-from balsadb.kv.search.evaluation.arrays import NONE_FOUND, Arrays, Found, Numbers
+from balsadb.kv.search.evaluation.arrays import NO_NUMBERS, NONE_FOUND, SORT_PASSES, Arrays, Found, Numbers
 from balsadb.kv.search.evaluation.postings import (
     Frequencies,
     Window,
     in_any_order,
     in_order,
     positions_in,
+    undivided,
     windows,
 )
 from balsadb.kv.search.evaluation.scopes import Scope
@@ -22,7 +23,7 @@ from balsadb.kv.search.index import Index
 from balsadb.kv.search.schema import INDEX_EMPTY
 from balsadb.kv.search.scoring import Scorer
 from balsadb.kv.search.terms import WORD_END, words_in
-from balsadb.kv.search.text_conditions import Near, Word, placed_words
+from balsadb.kv.search.text_conditions import Near, Word, continuations, placed_words
 from balsadb.kv.store.key_encoding import end_of
 
 SELECTIVE_ENTRIES: Final = 256
@@ -147,10 +148,27 @@ class Evaluator:
         parts, span = placed_words(near, arrays.meter)
         if len(parts) < 2:
             return found
-        positions = (positions_in(arrays, self._windows_of(words), found.numbers) for words in parts)
-        if near.in_order:
-            return found.only(in_order(arrays, positions, span))
-        return found.only(in_any_order(arrays, list(positions), span))
+
+        def positions(words: list[Word]) -> Numbers:
+            return positions_in(arrays, self._windows_of(words), found.numbers)
+
+        def counted(words: list[Word]) -> Numbers:
+            some = positions(words)
+            return arrays.run(len(some) + len(continued), undivided, some, continued, passes=SORT_PASSES)
+
+        def fitting(words: Iterator[Numbers], span: int, shared: Numbers) -> Numbers:
+            if near.in_order:
+                return in_order(arrays, words, span, shared)
+            return in_any_order(arrays, list(words), span)
+
+        places = fitting(map(positions, parts), span, NO_NUMBERS)
+        if near.counts_undivided and len(places) < len(found.numbers):
+            continued = positions([continuations(self._index.schema)])
+            if len(continued) or near.partless or near.starts != parts:
+                span = near.slop + len(near.starts) - 1
+                more = fitting(map(counted, near.starts), span, counted(near.partless))
+                places = arrays.distinct([places, more])
+        return found.only(places)
 
     def _windows_of(self, words: Iterable[Word]) -> Iterator[Window]:
         for word in words:

@@ -135,13 +135,25 @@ def positions_in(arrays: Arrays, some: Iterable[Window], among: Numbers) -> Numb
     return arrays.run(sum(map(len, pieces)), lambda: np.sort(np.concatenate(pieces)), passes=2)
 
 
-def in_order(arrays: Arrays, words: Iterator[Numbers], span: int) -> Numbers:
-    """Return the places of the documents with a position of each word, rising by at most `span` in all."""
+def undivided(positions: Numbers, continued: Numbers) -> Numbers:
+    """Return the positions at which an undivided word begins, counting only such positions."""
+    kept = positions[~contains(continued, positions)]
+    in_earlier_documents = continued.searchsorted(kept >> _POSITION_BITS << _POSITION_BITS)
+    counted: Numbers = kept - continued.searchsorted(kept) + in_earlier_documents
+    return counted
+
+
+def in_order(arrays: Arrays, words: Iterator[Numbers], span: int, shared: Numbers) -> Numbers:
+    """Return the places of the documents with a position of each word, rising by at most `span` in all.
+
+    Several words may have one of the `shared` positions.
+    """
     first = last = next(words)
     for later in words:
         if not len(first) or not len(later):
             return NO_NUMBERS
-        first, last = arrays.run(len(first), _follow, first, last + 1, later, span, passes=SORT_PASSES)
+        least = last + ~arrays.contains(shared, last) if len(shared) else last + 1
+        first, last = arrays.run(len(first), _follow, first, least, later, span, passes=SORT_PASSES)
     return arrays.distinct([first >> _POSITION_BITS])
 
 

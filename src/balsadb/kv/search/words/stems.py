@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 from zlib import crc32
 
 from balsadb.kv.search.schema import CHINESE, ENGLISH
-from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, field_of, words_in
+from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, field_of, is_word, words_in
 from balsadb.kv.search.words.tokenizers import Tokenizer, term_of
 from balsadb.kv.state.keyspace import Keyspace
 
@@ -131,7 +131,7 @@ def note_word(space: Keyspace, index_id: int, key: bytes) -> None:
     shared = space.state.search_cache
     shared.last_new_word = shared.views_opened
     table: StemTable | None = shared.stems.get((space.generation, index_id))
-    if table is not None:
+    if table is not None and is_word(key):
         table.new_keys.append(key)
         table.new_bytes += _OBJECT_BYTES + len(key)
         if table.new_bytes > NEW_BYTES_MAX:

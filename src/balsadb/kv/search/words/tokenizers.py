@@ -11,6 +11,7 @@ from operator import add
 from typing import Final
 from unicodedata import normalize
 
+from balsadb.kv.search.terms import is_word
 from balsadb.kv.search.text import WORD_BYTES_MAX, lowered, words_of
 from balsadb.kv.search.words.characters import BASE_LETTERS, SEPARATOR, SPELLINGS, SYMBOLS
 from balsadb.kv.store.work_meter import WorkMeter
@@ -23,9 +24,9 @@ _FIELD_BYTES: Final = 3
 _ESCAPE: Final = re.compile(rb"\\([\x01-\x7f]?)")
 _BEYOND_ASCII: Final = re.compile(r"([^\0-\x7f][^\0-\x7f]*)")
 """Written with a first character, for which the search is quicker."""
-_SPACED: Final = re.sub(rb"[^\w\x80-\xff]", b" ", bytes(range(256))).lower()
+SPACED: Final = re.sub(rb"[^\w\x80-\xff]", b" ", bytes(range(256))).lower()
 """For `bytes.translate`: ASCII in lower case, with a space for each separator."""
-_SEPARATED: Final = _SPACED.replace(b" ", SEPARATOR.encode())
+_SEPARATED: Final = SPACED.replace(b" ", SEPARATOR.encode())
 
 
 class Tokenizer(ABC):
@@ -53,7 +54,7 @@ class Tokenizer(ABC):
 
     def vocabulary_key(self, term: bytes) -> bytes:
         """Return the term of the folded word, followed by the word itself if that differs."""
-        if term.isascii():
+        if term.isascii() or not is_word(term):
             return term
         word = term[_FIELD_BYTES:-1]
         folded = self.folded(word)
@@ -75,7 +76,7 @@ class _Ascii(Tokenizer):
     def words(self, text: bytes, meter: WorkMeter) -> Iterator[list[bytes]]:
         if len(text) <= PIECE_BYTES and b"\\" not in text:
             meter.add(1 + len(text) // 64)
-            yield lowered(text).translate(_SPACED).split()
+            yield lowered(text).translate(SPACED).split()
             return
         words = words_of(text)
         while some := list(islice(words, 16)):
@@ -101,7 +102,7 @@ class _Unicode(Tokenizer):
     def words(self, text: bytes, meter: WorkMeter) -> Iterator[list[bytes]]:
         if len(text) <= PIECE_BYTES and text.isascii() and b"\\" not in text:
             meter.add(1 + len(text) // 256)
-            yield text.translate(_SPACED).split()
+            yield text.translate(SPACED).split()
             return
         unfinished = b""
         for piece in _separated(text, meter):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from copy import copy
 from dataclasses import dataclass
 from functools import cache, cached_property
 from math import inf, log, log2
@@ -21,6 +22,10 @@ class Condition:
     def positions(self, document: Document) -> list[int] | None:
         """Return where a word, or a union of words, occurs. Other conditions have no positions."""
         return None
+
+    def starts(self, document: Document) -> list[int] | None:
+        """Like `positions`, where a divided word stands for its first part."""
+        return self.positions(document)
 
 
 @dataclass
@@ -52,15 +57,23 @@ class Word(Condition):
         self._corpus = corpus
         self._scorer = scorer
         self._test = cache(test)
+        self.undivided_test: Callable[[str, str], bool] = lambda _field, _word: False
+        self.is_dispensable = False
         self._weights = {field.name.decode(): field.weight for field in corpus.schema.fields}
 
     def positions(self, document: Document) -> list[int]:
         """Return the positions of its forms."""
-        return [at for at, pair in enumerate(document.words) if self._test(*pair)]
+        return [at for at, _ in self._occurrences(document)]
+
+    def _occurrences(self, document: Document) -> list[tuple[int, str]]:
+        found = [(at, pair[0]) for at, pair in enumerate(document.words) if self._test(*pair)]
+        return found + [
+            (at, field) for at, field, word in document.undivided if self.undivided_test(field, word)
+        ]
 
     def frequency(self, document: Document) -> float:
         """Return the number of occurrences, each with the weight of its field."""
-        return sum(self._weights[document.words[at][0]] for at in self.positions(document))
+        return sum(self._weights[field] for _, field in self._occurrences(document))
 
     @cached_property
     def _statistics(self) -> tuple[int, int, float]:
@@ -103,6 +116,11 @@ class Union(Condition):
         each = [part.positions(document) for part in self.parts]
         return None if None in each else [at for some in each for at in some or ()]
 
+    def starts(self, document: Document) -> list[int] | None:
+        """Return the starts of all parts, if all are words."""
+        each = [part.starts(document) for part in self.parts]
+        return None if None in each else [at for some in each for at in some or ()]
+
 
 @dataclass
 class Intersection(Condition):
@@ -114,6 +132,8 @@ class Intersection(Condition):
     weight: float = 1.0
     pairs: list[Condition] | None = None
     """If it stands for adjacent characters that are indexed in pairs, those."""
+    undivided: list[Condition] | None = None
+    """Its parts before they were divided, if the limit may also be counted in undivided words."""
 
     def score(self, document: Document) -> float | None:
         """Return the weighted sum of the parts' scores."""
@@ -126,23 +146,43 @@ class Intersection(Condition):
         """Return the positions of a weighted word."""
         return self.parts[0].positions(document) if len(self.parts) == 1 else None
 
+    def starts(self, document: Document) -> list[int] | None:
+        """Return the starts of a weighted word, or the positions of the first pair."""
+        return (self.pairs or self.parts)[0].starts(document) if len(self.parts) == 1 else None
+
     def _is_near(self, document: Document) -> bool:
         """Try every choice of one position for each word."""
         parts = [part for part in self.parts if _pairs(part) or part.positions(document) is not None]
         words = [one.positions(document) or [] for part in parts for one in _pairs(part) or [part]]
         if len(words) < 2 or (self.slop == inf and not self.in_order):
             return True
+        # The character after the last pair takes a position too.
+        runs = [part for part in (parts[:-1] if self.in_order else parts) if _pairs(part)]
+        taken = len(words) + min(len(runs), len(parts) - 1)
+        return self._fit(words, taken, []) or self._is_near_undivided(document)
+
+    def _is_near_undivided(self, document: Document) -> bool:
+        counted = [at for at in range(len(document.words) + 1) if at not in document.continued]
+        placed = [part for part in self.undivided or () if part.starts(document) is not None]
+
+        def places(part: Condition, within: Document) -> list[int]:
+            return [counted.index(at) for at in part.starts(within) or () if at in counted]
+
+        partless = copy(document)
+        partless.words = []
+        partless.undivided = [one for one in document.undivided if one[2] in document.partless]
+        shared = [at for part in placed[:-1] for at in places(part, partless)]
+        return len(placed) > 1 and self._fit([places(part, document) for part in placed], len(placed), shared)
+
+    def _fit(self, words: list[list[int]], taken: int, shared: list[int]) -> bool:
         spans = {(at, at) for at in words[0]}
         for some in words[1:]:
             spans = {
                 (min(first, at), max(last, at))
                 for first, last in spans
                 for at in some
-                if at > last or not self.in_order
+                if at > last - (last in shared) or not self.in_order
             }
-        # The character after the last pair takes a position too.
-        runs = [part for part in (parts[:-1] if self.in_order else parts) if _pairs(part)]
-        taken = len(words) + min(len(runs), len(parts) - 1)
         return any(last - first + 1 - taken <= self.slop for first, last in spans)
 
 

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any, TypeAlias
 
 from balsadb.kv.search.schema import Field, Schema
-from balsadb.sim.search.model.words import decode, lower, symbols, tokenize
+from balsadb.sim.search.model.words import decode, is_paired, lower, split, symbols, tokenize
 
 Content: TypeAlias = bytes | tuple[tuple[bytes, bytes], ...]
 """A JSON text, or the fields of a hash."""
@@ -25,6 +25,12 @@ class Document:
         self.sort_keys: dict[str, Any] = {}
         self.words: list[tuple[str, str]] = []
         """The field and the word at each position. An empty pair separates two texts."""
+        self.undivided: list[tuple[int, str, str]] = []
+        """The position, the field and each word of the ASCII tokenizer that the index's tokenizer changes."""
+        self.partless: set[str] = set()
+        """Those of them that consist of separators and stop words."""
+        self.continued: set[int] = set()
+        """The positions that the ASCII tokenizer would not have."""
         stop_words = set(map(decode, schema.stop_words))
         members = json.loads(content) if isinstance(content, bytes) else dict(content)
         for field in schema.fields:
@@ -40,15 +46,28 @@ class Document:
             if field.type == b"TEXT" and value is not None:
                 self.sort_keys[name] = lower(_show(value))
                 for text in self.values.get(name, ()):
-                    self.words.append(("", ""))
-                    words = tokenize(text, is_unicode) + symbols(text, is_unicode)
-                    self.words += [(name, word) for word in words if word not in stop_words]
+                    self._add_text(name, text, stop_words, is_unicode)
             elif self.values.get(name):
                 least = min(self.values[name], key=_comparable)
                 self.sort_keys[name] = _comparable(least)
         counts = Counter(pair for pair in self.words if pair[0])
-        self.length = counts.total()
-        self.greatest_frequency = max(counts.values(), default=0)
+        self.length = counts.total() or int(bool(self.undivided))
+        self.greatest_frequency = max(counts.values(), default=1)
+
+    def _add_text(self, name: str, text: str, stop_words: set[str], is_unicode: bool) -> None:
+        self.words.append(("", ""))
+        for word in split(text, False):
+            if word not in stop_words:
+                start = len(self.words)
+                parts = [part for part in tokenize(word, is_unicode) if part not in stop_words]
+                self.words += [(name, part) for part in parts]
+                if is_unicode and (parts != [word] or is_paired(word[0])):
+                    self.undivided.append((start, name, word))
+                    self.partless.update([] if parts else [word])
+                    self.continued.update(range(start + 1, len(self.words)))
+        for symbol in symbols(text, is_unicode):
+            self.words.append((name, symbol))
+            self.continued.add(len(self.words))
 
     def distance(self, field: str, point: bytes) -> float:
         """Return the squared distance of its nearest vector; infinity if it has none."""

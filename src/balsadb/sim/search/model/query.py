@@ -9,7 +9,7 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import Any, Final
 
-from balsadb.sim.search.model.conditions import Bonus, Condition, Filter, Intersection, Union
+from balsadb.sim.search.model.conditions import Bonus, Condition, Filter, Intersection, Union, Word
 from balsadb.sim.search.model.corpus import Corpus
 from balsadb.sim.search.model.options import Options
 from balsadb.sim.search.model.word_query import NOTHING, WordQuery
@@ -64,6 +64,8 @@ class Query:
         found = self._take(r"=>\{(.*?)\}")
         if found is None or condition is None:
             return condition
+        if isinstance(condition, Word) and "$weight" not in found[1]:
+            return condition
         group = condition if isinstance(condition, Intersection) else Intersection([condition])
         given = dict(re.findall(r"\$(\w+): ([\w.]+)", found[1]))
         return replace(
@@ -86,7 +88,9 @@ class Query:
         if condition := self._by_value():
             return condition
         if found := self._take(r"@([\w|]+):"):
-            return self._attributed(found[1].split("|")) or NOTHING
+            if isinstance(condition := self._attributed(found[1].split("|")), Word):
+                condition.is_dispensable = False
+            return condition or NOTHING
         found = self._take(r'"[^"]*"|[^ ()|=]+')
         assert found, f"the model can't parse {self._rest}"
         return Filter(lambda _: True) if found[0] == "*" else self.text.parse(found[0], fields)

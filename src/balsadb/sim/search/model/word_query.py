@@ -7,14 +7,18 @@ from math import inf
 
 from balsadb.sim.search.model.conditions import Condition, Filter, Intersection, Word
 from balsadb.sim.search.model.corpus import Corpus
+from balsadb.sim.search.model.documents import Document
 from balsadb.sim.search.model.options import Options
-from balsadb.sim.search.model.words import fold, is_paired, is_similar, split, stems, tokenize
+from balsadb.sim.search.model.words import fold, is_paired, is_similar, lower, split, stems, tokenize
 
 NOTHING = Filter(lambda _: False)
 
 
 class _Pieces(Intersection):
     """The words between punctuation. They count as words of the surrounding intersection."""
+
+    def starts(self, document: Document) -> list[int] | None:
+        return self.parts[0].starts(document)
 
 
 class WordQuery:
@@ -29,13 +33,17 @@ class WordQuery:
 
     def intersect(self, parts: list[Condition | None]) -> Condition | None:
         """Return an intersection with the search's SLOP and INORDER. None stands for a stop word."""
-        kept = [
-            one for part in parts if part for one in (part.parts if isinstance(part, _Pieces) else [part])
-        ]
+        given = [part for part in parts if part]
+        needed = [part for part in given if not (isinstance(part, Word) and part.is_dispensable)]
+        if given and not needed:
+            return given[0] if len(given) == 1 else Intersection(given)
+        kept = [one for part in needed for one in (part.parts if isinstance(part, _Pieces) else [part])]
         if len(kept) < 2:
             return kept[0] if kept else None
         slop = int(self._options[b"SLOP"][0]) if b"SLOP" in self._options else inf
-        return Intersection(kept, slop, b"INORDER" in self._options)
+        return Intersection(
+            kept, slop, b"INORDER" in self._options, undivided=needed if self._is_unicode else None
+        )
 
     def parse(self, text: str, fields: list[str]) -> Condition | None:
         """Return the condition for a word with its marks, or a phrase with its quotes."""
@@ -46,16 +54,49 @@ class WordQuery:
             return self._phrase(text, fields)
         pieces = split(text, self._is_unicode)
         if text == text.strip("*%"):
-            kept = [word for piece in pieces if (word := self._stemmed(piece, fields))]
-            return _Pieces(kept) if kept else None
+            forms = [self._stemmed(piece, fields) for piece in pieces]
+            if isinstance(last := forms[-1], Word) and pieces != [lower(text)] and not is_paired(text[-1]):
+                last.undivided_test = lambda field, word: (
+                    field in fields and self._is_inflected(field, word, lower(text))
+                )
+            kept = [one for one in forms if one]
+            return _Pieces(kept) if kept else self._dispensable(lower(text), fields)
         [part] = map(self._fold, pieces)
-        if text.startswith("%"):
-            return self._word(
-                fields, lambda _, word: is_similar(part, self._fold(word), text.count("%") // 2)
-            )
-        if not text.startswith("*"):
-            return self._literal(part, fields, str.startswith)
-        return self._literal(part, fields, str.__contains__ if text.endswith("*") else str.endswith)
+        written = lower(text.strip("*%"))
+
+        def matches(word: str, pattern: str) -> bool:
+            if text.startswith("%"):
+                return is_similar(pattern, word, text.count("%") // 2)
+            if not text.startswith("*"):
+                return word.startswith(pattern)
+            return pattern in word if text.endswith("*") else word.endswith(pattern)
+
+        def is_form(_: str, word: str) -> bool:
+            as_written = not is_paired(word[0]) and matches(word, written)
+            return as_written or matches(self._fold(word), part) or matches(word, part)
+
+        found = self._word(fields, is_form)
+        found.undivided_test = lambda field, word: field in fields and matches(word, written)
+        return found
+
+    def _is_inflected(self, field: str, word: str, written: str) -> bool:
+        """Tell whether an undivided word is another form of one in the query."""
+        if word == written or b"VERBATIM" in self._options or field in self._flagged(b"NOSTEM"):
+            return False
+        language = self._corpus.schema.language
+        [stem] = stems(written, self._options.get(b"LANGUAGE", [language])[0], False)
+        beginning = written.encode()[: max(1, len(stem.encode()) - 2)]
+        return word.encode().startswith(beginning) and stem in stems(word, language, False)
+
+    def _dispensable(self, written: str, fields: list[str]) -> Word | None:
+        if written.encode() in self._corpus.schema.stop_words:
+            return None
+        found = self._word(fields, lambda _field, _word: False)
+        found.undivided_test = lambda field, word: (
+            field in fields and (word == written or self._is_inflected(field, word, written))
+        )
+        found.is_dispensable = True
+        return found
 
     def _stemmed(self, word: str, fields: list[str]) -> Condition | None:
         schema = self._corpus.schema
