@@ -139,6 +139,7 @@ class Plan:
                 yield self._step(Do.ENTRY, [RAISE_LEVEL, b"%d" % NEWEST])
             if number == large:
                 yield from self._on_large_keys()
+                yield from self._on_one_large_key()
                 yield self._long_pipeline()
             self._time_ms += rng.choice((0, 0, 1, 20, 20, 1_500))
             self.generator.values.now_ms = self._time_ms
@@ -226,6 +227,16 @@ class Plan:
             self._time_ms += 500 * last
             argv = [b"DEL", *LARGE_KEYS] if last else self.generator.wide(group, LARGE_KEYS)
             yield replace(self._step(Do.ENTRY, argv), database=database, measured=True)
+
+    def _on_one_large_key(self) -> Iterator[Step]:
+        """Give a large value on the disk a TTL, read it, and flush its database, which no other step uses."""
+        key = LARGE_KEYS[0]
+        for commands in (
+            ([b"SET", key, bytes(LARGE_BYTES)],),
+            ([b"EXPIRE", key, b"9"], [b"GETBIT", key, b"0"], [b"TTL", key], [b"FLUSHDB"]),
+        ):
+            yield Step(Do.ENTRY, commands, len(DATABASES), self._time_ms)
+            yield from (Step(Do.WRITE), Step(Do.RESTART))
 
     def _logged(self) -> list[list[bytes]]:
         generator = self.generator
