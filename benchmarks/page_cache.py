@@ -2,9 +2,11 @@
 
     python benchmarks/page_cache.py --gigabytes 10 --server .venv-native/bin/balsadb
 
-The node has its default settings. The values are distinct and incompressible, and the keys are random. Each
-command runs once for each key, in pipelines of one client. Its CPU time and bytes include the checkpoints and
-compactions that follow. Reads and writes are those of system calls, so the page cache does not hide them.
+The node has default settings, except for its request timeout. The values are distinct and incompressible, and
+the keys are random. Each command runs once for each key, in pipelines of one client. Its CPU time and bytes
+include the checkpoints and compactions that follow.
+
+Reads and writes are those of system calls, so the page cache does not hide them.
 """
 
 from __future__ import annotations
@@ -30,6 +32,8 @@ from tables import PAGE, written
 VALUE_BYTES = 50_000
 PIPELINE = 50
 PATIENCE_SECONDS = 600
+SETTINGS = {"request-timeout-ms": 1_000 * PATIENCE_SECONDS}
+"""On a busy machine, writes may wait long for compaction."""
 QUIET_SECONDS = 3
 QUIET_BYTES = 1_000_000
 """Background work has ended when the node moves fewer bytes than this in `QUIET_SECONDS`."""
@@ -165,11 +169,17 @@ def main() -> None:
         facts = [line for line in Machine.inspect(Path(name)).lines() if not line.startswith("BalsaDB")]
         print(*facts, run_output([str(options.server), "--version"], PATIENCE_SECONDS), sep="\n")
         with (
-            LocalCluster(1, directory=name, command=[str(options.server), "serve"]) as cluster,
+            LocalCluster(
+                1, directory=name, command=[str(options.server), "serve"], settings=SETTINGS
+            ) as cluster,
             socket.create_connection(split_address(cluster.servers[0]), PATIENCE_SECONDS) as connection,
         ):
             load = Load(connection, int(options.gigabytes * 1e9) // VALUE_BYTES)
-            rows = list(measure(cluster.nodes[1].pid or 0, load, Path(name)))
+            try:
+                rows = list(measure(cluster.nodes[1].pid or 0, load, Path(name)))
+            except (BenchError, OSError):
+                say(cluster.nodes[1].log_tail())
+                raise
     head = [f"{options.gigabytes:g} GB, one run", *HEADINGS]
     table = "\n".join(f"| {' | '.join(row)} |" for row in [head, ["---"] * len(head), *rows])
     print(table)
