@@ -9,12 +9,12 @@ import os
 import random
 import weakref
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import settings
 from hypothesis.stateful import run_state_machine_as_test
 from memory_files import MemoryFiles, Stopped
-from rocksdict import WriteBatch
 
 from balsadb.errors import DataError, LocalFault, StorageError
 from balsadb.kv.apply.machine import StateMachine
@@ -349,18 +349,16 @@ def test_what_an_older_version_left_of_a_checkpoint_is_removed(path):
 
 
 def test_a_checkpoint_waits_while_rocksdb_is_behind(store, monkeypatch):
-    monkeypatch.setattr(state_module, "STALL_SECONDS", 0)
-    answers = [Exception("Incomplete: Write stall"), Exception("Incomplete: Write stall"), None]
+    def stall_at(files: int) -> None:
+        names = "level0_slowdown_writes_trigger", "level0_stop_writes_trigger"
+        store._database.set_options(dict.fromkeys(names, str(files)))
 
-    class Behind:
-        def write(self, part, how):
-            answer = answers.pop(0)
-            if answer is not None:
-                raise answer
-
-    monkeypatch.setattr(store, "_database", Behind())
-    store._take(WriteBatch(raw_mode=True))
-    assert answers == []
+    put(store, 1, a=b"1")
+    stall_at(1)
+    assert store.is_behind
+    monkeypatch.setattr(state_module, "time", SimpleNamespace(sleep=lambda _: stall_at(64)))
+    put(store, 2, a=b"2")
+    assert store.get(b"a")[0] == b"2"
 
 
 def test_half_a_checkpoint_is_never_written_also_when_the_state_is_closed(path, monkeypatch):

@@ -144,9 +144,7 @@ COPIES_TRIED = 5
 """Attempts at making a snapshot. An attempt fails if a compaction deletes an SST file before it is linked."""
 
 STALL_SECONDS = 0.05
-"""Pause before retrying a write during a RocksDB write stall."""
-STALLED = "Write stall"
-"""Appears in RocksDB's error message during a write stall."""
+"""Pause between checks whether a RocksDB write stall has ended."""
 CHECKPOINT_BYTES_MAX = 1 << 34
 """Memtable size. It is huge so that RocksDB never flushes part of a checkpoint automatically."""
 _UNCHECKED_FREE_BYTES = 1 << 33
@@ -219,7 +217,7 @@ class StateStore(StateReader):
         self._database = self._do("open", lambda: Rdict(path, options, {"default": options}, access))
         _lower_thread_priority()
         self._write_options = how = WriteOptions()
-        how.disable_wal = how.no_slowdown = True  # type: ignore[assignment,method-assign]  # the stubs are wrong
+        how.disable_wal = True  # type: ignore[assignment,method-assign]  # the stubs are wrong
         self._writing = threading.Lock()
         self._whole = True
         """False while the memtable holds a partial checkpoint."""
@@ -318,14 +316,13 @@ class StateStore(StateReader):
         return checkpoint.size
 
     def _take(self, part: WriteBatch) -> None:
-        """Write one batch to the memtable, retrying during a write stall."""
-        while True:
-            try:
-                return self._database.write(part, self._write_options)
-            except Exception as error:
-                if STALLED not in str(error):
-                    raise
-                time.sleep(STALL_SECONDS)
+        """Write one batch to the memtable, after any write stall.
+
+        rocksdict would hold the GIL while it waits, and can't repeat a batch that RocksDB has refused.
+        """
+        while self.is_behind:
+            time.sleep(STALL_SECONDS)
+        self._database.write(part, self._write_options)
 
     def _make_index_exact(self) -> None:
         if not self._is_index_exact:
