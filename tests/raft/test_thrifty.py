@@ -67,6 +67,18 @@ def test_reads_are_confirmed_without_the_spared(cluster):
     assert not sent_to(cluster, 3)
 
 
+def test_a_race_that_the_leader_loses_is_repeated_with_the_next_entry():
+    cluster = led()
+    cluster.slow_disks = {1}
+    race(cluster)
+    assert not spared(cluster)
+    cluster.slow_disks = set()
+    cluster.complete_write(cluster.servers[1])
+    cluster.propose(1)
+    cluster.settle()
+    assert spared(cluster) == {3}
+
+
 def test_with_five_nodes_two_followers_are_enough():
     cluster = led(5)
     race(cluster)

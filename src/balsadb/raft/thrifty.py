@@ -5,7 +5,8 @@ leader. With three nodes, the leader and one follower suffice, and a message, a 
 the other follower would gain nothing. So the other follower is *spared*: it gets its missing entries once per
 tick, in one message (Moraru, Andersen and Kaminsky 2013). The leader alternates between two phases:
 
-* *Race*: it sends to all followers. Those that lack an entry on disk when a quorum has it become spared.
+* *Race*: it sends to all followers. Those that lack an entry on disk when a quorum has it become spared. If
+  only the leader lacks it, the race is repeated with the next entry.
 * *Thrifty*: it sends at once only to followers that are not spared. A new race starts with each heartbeat,
   when a quorum is late by a tick, or when a spared follower's acknowledgement completed a quorum.
 
@@ -59,7 +60,12 @@ def end_race(core: Core, leader: Leader) -> None:
     leader.race_index = NUMBER_MAX
     for peer in leader.peers:
         peer.slow = peer.match < core.log.commit_index
-    _spare(core, leader, [peer for peer in leader.peers if peer.slow])
+    slow = [peer for peer in leader.peers if peer.slow]
+    if slow or core.log.durable_index >= core.log.commit_index:
+        _spare(core, leader, slow)
+    else:
+        # The leader's own disk was the last. Among equal disks that is chance, so the next entry decides.
+        begin_race(core, leader)
 
 
 def end_race_of_reads(core: Core, leader: Leader) -> None:
