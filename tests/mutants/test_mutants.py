@@ -29,6 +29,7 @@ SAMPLE = {
     "a repeated sequence number runs again",
     "the state machine does not check a user's permissions",
     "nothing is synced",
+    "a finished write causes no turn",
     "a write counts before it is on disk",
     "removed keys stay on disk",
     "ownership is checked only on arrival",

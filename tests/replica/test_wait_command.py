@@ -5,9 +5,11 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import Heartbeat
+from balsadb.raft.types import EntryKind
 from balsadb.replica.requests.request import Request, RequestKind
-from replica.rig import Rig, write_of
+from replica.rig import WALL_MS, Rig, write_of
 
 
 def wait(rig: Rig, words: str, after: Request | None = None) -> Request:
@@ -58,6 +60,20 @@ def test_a_follower_tells_what_the_leader_has_told_it(follower):
     hear(follower, (1, 9), (2, 8), (3, 7))
     assert both.replies == [2]
     assert wait(follower, "WAITAOF 0 1 0", request).replies == [[0, 2]]
+
+
+def test_the_sync_that_satisfies_a_waiting_command_causes_a_turn(follower):
+    follower.prompt = False
+    follower.append(encode_entry(1, 1, WALL_MS, EntryKind.NOOP, b""))
+    follower.replica.set_eligible(False)  # so that no acknowledgement causes the turn
+    request = write_of("a")
+    request.order.written = 1
+    local = wait(follower, "WAITAOF 1 0 0", request)
+    assert local.replies is None
+    follower.persist()
+    assert follower.replica.has_work
+    follower.turn()
+    assert local.replies == [[1, 0]]
 
 
 def test_a_client_that_has_written_nothing_does_not_wait(follower):

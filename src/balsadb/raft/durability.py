@@ -83,7 +83,7 @@ class Durability:
 
     def next_write(self, term: Term, vote: NodeId) -> WriteBatch | None:
         """Return the next WAL write; None if a write is in flight or there is nothing to write."""
-        if self.inflight or not self.has_write(term, vote):
+        if self.inflight or (self._start is None and not self.dirty(term, vote)):
             return None
         log = self._log
         if self._start is not None:

@@ -168,7 +168,10 @@ class Pipeline:
             effects.again |= self._takes_committed()
 
     def visit_all(self, disk_idle: bool) -> Effects:
-        """Visit every stage, pending or not. The simulator checks that this finds nothing left to do."""
+        """Visit the stages, pending or not. The simulator checks that this finds nothing left to do.
+
+        Eviction is left out, since it defers work to later turns on purpose.
+        """
         effects = Effects(self._requests.finished)
         self._turn.begin(effects, self._turn.now_ms)
         self._gate.follow()
@@ -204,7 +207,7 @@ class Pipeline:
         effects.again = True
 
     def _visit(self, work: int, effects: Effects, disk_idle: bool) -> bool:
-        """Do each kind of `work` as far as possible. Tell whether entries were applied."""
+        """Do each kind of `work` as far as possible. Tell whether an earlier stage may go on now."""
         if work & (_INTERRUPTED | _REVIEW):
             self._recover(effects)
         applied_index = self._machine.applied_index
@@ -218,7 +221,10 @@ class Pipeline:
         elif work & _CHECKPOINT and self._checkpoints.urgent:
             self._executor.freeze()
         if work & (_BACKLOGS | _ENTRIES | _READS):
+            writes = self._queues.proposals.depths
             self._answer_reads()
+            if self._queues.proposals.depths != writes:  # a read may queue an internal write
+                return True
         return self._machine.applied_index > applied_index
 
     # --------------------------------------------------------------- the stages

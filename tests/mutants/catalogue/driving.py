@@ -63,7 +63,7 @@ DRIVING = (
         (
             "server.runtime.log_io:LogIO.write",
             "self.disk.submit(write)",
-            "self.disk.submit(write); self._replica.persisted(write.number)",
+            "self.disk.submit(write); self._replica.persisted(write.number); self._wake()",
         ),
     ),
     mutant(

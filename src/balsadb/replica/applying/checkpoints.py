@@ -95,6 +95,8 @@ class Checkpoints:
         their disk space.
         """
         store = self._machine.store
+        if not store.buffer.dropped_records:
+            return self.wanted
         much = DROPPED_WEIGHT * store.buffer.dropped_records >= self._options.checkpoint_keys_max
         # Bulk deletions trigger no checkpoint while another is being written, because applying stalls when
         # too many checkpoints wait for the disk.

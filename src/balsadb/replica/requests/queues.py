@@ -94,7 +94,7 @@ class Queues:
             return False
         if self.proposals.has_work() or self.reads.has_work() or self.changes.pending or self.waits.waiting:
             return True
-        return self.long.has_work()
+        return len(self.long.waiting) > 0 and self.long.ready
 
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> None:
         """Answer the requests that have timed out."""

@@ -52,10 +52,6 @@ class LongWrites(RequestQueue):
         """Tell whether no write is queued."""
         return not self.waiting
 
-    def has_work(self) -> bool:
-        """Tell whether the next write may be proposed."""
-        return len(self.waiting) > 0 and self.ready
-
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """Remove and return the requests whose deadline has passed."""
         late: Answers = []
