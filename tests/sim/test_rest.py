@@ -9,6 +9,7 @@ from random import Random
 
 import pytest
 
+from balsadb.raft.quiet import quiet_ticks
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.runtime.ticker import TICK_MS, Ticker
 from balsadb.sim.faults import FaultPlan
@@ -103,6 +104,18 @@ def test_slept_ticks_do_not_shorten_the_random_delay_of_a_fast_failover(seed):
     state = core.state
     ticks = cluster.ms_until(lambda: core.state is not state) / TICK_MS
     assert state.deadline - 1 <= ticks <= state.deadline + 1
+
+
+def test_a_leader_ticks_while_it_spares_one_follower_and_probes_another():
+    cluster = Quiet()
+    core = cluster.leader.replica.node.core
+    cluster.ms_until(lambda: quiet_ticks(core) > 0)
+    spared, probed = core.state.peers
+    spared.spared = True
+    probed.spared = False
+    assert quiet_ticks(core) > 0
+    probed.become_probe(core.log.last_index)
+    assert quiet_ticks(core) == 0
 
 
 @pytest.mark.parametrize("election_ticks", [10, 20, 50])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from balsadb.raft.core import Core
+from balsadb.raft.progress import Pace
 from balsadb.raft.roles import Follower, Leader
 from balsadb.raft.types import NO_NODE
 
@@ -26,7 +27,11 @@ def _has_only_heartbeats(core: Core, leader: Leader) -> bool:
     last_index = core.log.last_index
     if leader.transfer_to != NO_NODE or leader.reads_pending or core.configuration.changing:
         return False
+    has_spared = False
+    may_owe = False
     for peer in leader.peers:
-        if peer.spared and (peer.match < last_index or peer.waits):
-            return False
-    return core.log.commit_index == last_index
+        has_spared = has_spared or peer.spared
+        is_current = peer.match == last_index and peer.pace is Pace.REPLICATE
+        may_owe = may_owe or not is_current or (peer.spared and peer.waits)
+    # While any follower is spared, each tick sends all followers what they lack.
+    return core.log.commit_index == last_index and not (has_spared and may_owe)
