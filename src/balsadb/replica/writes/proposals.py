@@ -223,24 +223,26 @@ class Proposals(RequestQueue):
         size = count = taken = 0
         for request in self._queue:
             progress = request.progress
+            length = len(request.commands)
             size += request.size if progress is None or not progress.parts else bytes_max + 1
-            if requests and (size > bytes_max or len(commands) + len(request.commands) > commands_max):
+            if requests and (size > bytes_max or len(commands) + length > commands_max):
                 break
             taken += 1
-            count += len(request.commands)
+            count += length
             if request.replies is not None:  # the request timed out in the queue and was answered
                 continue
-            base, start = len(commands), 0 if progress is None else progress.commands
             if request.reads:
+                base = len(commands)
+                start = 0 if progress is None else progress.commands
                 left = request.reads if progress is None else request.reads[progress.reads :]
                 reads += [(base + position - start, command) for position, command in left]
             has_askers = has_askers or request.asker is not None
             if progress is None:
                 commands += request.commands
             elif progress.parts:
-                commands.append([WHOLE, b"%d" % progress.parts, b"%d" % start])
+                commands.append([WHOLE, b"%d" % progress.parts, b"%d" % progress.commands])
             else:
-                commands += request.commands[start:]
+                commands += request.commands[progress.commands :]
             requests.append(request)
         del self._queue[:taken]
         self._queued_commands -= count

@@ -36,6 +36,7 @@ from balsadb.server.clients.dispatch.transaction import Transactions
 from balsadb.server.telemetry.counters import CommandCounts
 
 # Enum members are cached in globals, because looking one up for every command is measurably slow.
+_LOCAL: Final = Kind.LOCAL
 _TRANSACTION: Final = Kind.TRANSACTION
 _ALL: Final = Replies.ALL
 _READ: Final = RequestKind.READ
@@ -133,20 +134,22 @@ class Dispatcher:
                 is_uniform = False
             for argument in argv:  # in compiled code this loop is ten times as fast as `sum`
                 size += len(argument)
-        kind = None if first is None else first.kind
-        if kind is None or (self._permits is not None and not self._permits(commands)):
+        if first is None or (self._permits is not None and not self._permits(commands)):
             return None
         state.last_command = argv[0]
-        if is_uniform:
-            self._count(first, len(commands))
+        count = len(commands)
+        if is_uniform:  # `_count`, inlined because this runs for every chunk of input
+            self._counts.received[first.command.name] += count
+            if first.inner is not None:
+                self._counts.add_wrapped(first.inner, count)
         else:
             for argv in commands:
                 self._count(handling_of(argv), 1)
         if state.database != self._database:
             self._update_tags()
-        request = Request(order, kind, commands, (), len(commands), size)
+        request = Request(order, first.kind, commands, (), count, size)
         request.context = state.resp3
-        if kind is not _READ:
+        if first.kind is not _READ:
             request.asker = self._asker
             return request
         if state.readonly:
@@ -201,7 +204,7 @@ class Dispatcher:
     def _take_other(self, group: CommandGroup, handling: Handling, argv: list[bytes]) -> None:
         """Add a command that is neither a data command nor part of a transaction."""
         command = handling.command
-        if handling.kind is None or (command.subcommands and self._node.is_needed(command, argv)):
+        if command.kind is _LOCAL or (command.subcommands and self._node.is_needed(command, argv)):
             self._node.take(group, command, argv)
         elif command is _ONCE and handling.inner is None:
             self.transactions.refuse(group, _refuse_once(argv), argv)

@@ -10,8 +10,6 @@ from balsadb.kv.protocol.batch import ONCE
 from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS
 from balsadb.replica.requests.request import RequestKind
 
-_REQUEST_KINDS: Final = {Kind.READ: RequestKind.READ, Kind.WRITE: RequestKind.WRITE}
-
 
 class Handling:
     """What the dispatcher needs to know about a command, or about a ONCE with a certain command inside."""
@@ -25,12 +23,12 @@ class Handling:
         self.least = abs(command.arity)
         self.most = command.arity if command.arity > 0 else ANY_COUNT
         """The bounds on the length of the argument vector."""
-        self.kind = _REQUEST_KINDS.get(command.kind)
-        """The kind of its request; None if the state machine does not run the command."""
+        self.kind = RequestKind.WRITE if command.kind is Kind.WRITE else RequestKind.READ
+        """The kind of its request, if it is a data command."""
         self.is_queued = command.name not in (b"QUIT", b"RESET")
         """False if the command runs immediately even inside MULTI."""
         self.may_be_relayed = command.name == b"PUBLISH"
-        self.is_data = self.kind is not None and _is_data(inner or command)
+        self.is_data = command.kind in (Kind.READ, Kind.WRITE) and _is_data(inner or command)
         """True for a data command: a read or write that goes to the replica as it is."""
 
 
