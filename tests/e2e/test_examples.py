@@ -1,4 +1,4 @@
-"""The examples of docs/shell.md and docs/migration.md, typed as they stand there but for the addresses."""
+"""The examples of the shell, of migration and of search, typed as in the manual but for the addresses."""
 
 from __future__ import annotations
 
@@ -61,6 +61,15 @@ def test_the_page_of_the_shell(cluster, new, tmp_path):
     assert run(single, cluster, tmp_path) == single.shown
     (tmp_path / "commands.txt").write_text("HINCRBY user:1 age 1\n")
     assert run(piped, cluster, tmp_path) == ["37"]
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("new")
+def test_the_guide_to_search(cluster, tmp_path):
+    commands = steps((DOCS / "search.md").read_text())
+    assert commands
+    for step in commands:
+        assert run(step, cluster, tmp_path) == step.shown, step.command
 
 
 def test_the_page_of_the_migration(cluster, old, new, tmp_path):

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-PAGE = (Path(__file__).parents[3] / "docs/search.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/search-reference.md").read_text()
 VECTOR = "TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 OF_QUERIES = (
     "VERBATIM, TIMEOUT 1, PARAMS 2 a b, SCORER BM25, LIMIT 0 1, WITHCOUNT, WITHOUTCOUNT, FORMAT EXPAND"

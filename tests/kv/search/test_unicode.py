@@ -180,7 +180,7 @@ def test_chinese_is_a_language_from_level_6_on(fed):
 
 @pytest.mark.parametrize("way", [0, 1])
 def test_the_steps_of_the_manual_change_the_tokenizer_without_a_gap(way):
-    manual = (Path(__file__).parents[3] / "docs/search.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/search-reference.md").read_text()
     steps = re.findall(r"```\n(.*?)```", manual.partition("# Change the tokenizer")[2], re.DOTALL)[way]
     fed = Fed(5)
     fed.do("FT.CREATE notes PREFIX 1 note: SCHEMA text TEXT")
