@@ -197,10 +197,14 @@ class Pipeline:
                 has_moved = True
             elif not work:
                 return
+            elif work == _REQUESTS and not effects.finished:  # nothing has reached another stage
+                self._await_batch(effects)
+                return
             disk_idle = disk_idle and effects.write is None
             waiting = 0 if has_moved else work & ~_NEVER_WAITS
             work = self._pending()
-            if not (work & ~waiting or (has_moved and node.has_ready(disk_idle, self._takes_committed()))):
+            may_be_ready = len(ready.committed) > 0 or len(ready.snapshots) > 0
+            if not (work & ~waiting or (may_be_ready and node.has_ready(disk_idle, self._takes_committed()))):
                 if work & _REQUESTS:
                     self._await_batch(effects)
                 return
@@ -257,8 +261,9 @@ class Pipeline:
         """Ask for the turn that ends the wait of requests for others to join their batch."""
         writes = self._queues.proposals.wait
         reads = self._queues.reads.wait
-        effects.soon |= writes is _BRIEFLY or reads is _BRIEFLY
-        effects.again |= writes is _LOOK or reads is _LOOK
+        if writes or reads:
+            effects.soon |= writes is _BRIEFLY or reads is _BRIEFLY
+            effects.again |= writes is _LOOK or reads is _LOOK
 
     def _answer_reads(self) -> None:
         """Run the reads whose read index is applied."""
