@@ -201,7 +201,7 @@ class Pipeline:
                 self._await_batch(effects)
                 return
             disk_idle = disk_idle and effects.write is None
-            waiting = 0 if has_moved else work & ~_NEVER_WAITS
+            waiting = 0 if has_moved else (work | _OWN_WRITES) & ~_NEVER_WAITS
             work = self._pending()
             may_be_ready = len(ready.committed) > 0 or len(ready.snapshots) > 0
             if not (work & ~waiting or (may_be_ready and node.has_ready(disk_idle, self._takes_committed()))):
