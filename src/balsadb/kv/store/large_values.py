@@ -23,7 +23,7 @@ from balsadb.kv.store.records import (
     value_offset,
     with_value,
 )
-from balsadb.kv.store.stubs import StringStub, is_stub, stub_of
+from balsadb.kv.store.stubs import CollectionStub, StringStub, is_stub, stub_of
 
 FindBoth: TypeAlias = Callable[[Sequence[bytes]], list[bytes | None]]
 """Reads atomically the encoded records of some storage keys, followed by their separate values."""
@@ -43,7 +43,11 @@ def inline_value(data: bytes | None) -> bytes | None:
 
 def with_values(names: Sequence[bytes], records: list[Record | None], find: FindBoth) -> list[Record | None]:
     """Replace the stubs in the records of `names` by their values, and return the same list."""
-    places = [at for at, record in enumerate(records) if record is not None and is_stub(record[VALUE])]
+    places = [
+        at
+        for at, record in enumerate(records)
+        if record is not None and isinstance(record[VALUE], (StringStub, CollectionStub))
+    ]
     if places:
         # Read the records again, because another thread may have written a checkpoint since.
         found = find([names[place] for place in places])

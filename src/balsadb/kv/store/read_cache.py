@@ -108,10 +108,12 @@ class ReadCache:
 
     def add(self, key: bytes, record: Record | None) -> Cell | None:
         """Cache the result of a disk read for a key that is not in memory, and return the key's cell."""
-        if record is not None and is_header(record):
-            return self.add_header(key, record)
-        if record is not None and (stub := self._buffer.stub(key)) is not None:
-            record = with_value(stub.stored(), record[VALUE])
+        if record is not None:
+            value = record[VALUE]
+            if not isinstance(value, bytes) and is_header(record):
+                return self.add_header(key, record)
+            if len(value) > self._buffer.features.inline_bytes and (stub := self._buffer.stub(key)):
+                record = with_value(stub.stored(), record[VALUE])
         cell = (
             None
             if record is None

@@ -31,7 +31,7 @@ def read_some(prefetch: Prefetch, records: list[Record | None]) -> bool:
     if prefetch.room <= 0 and keys and prefetch.needs[keys[0]] in _INLINE:
         return True
     for key, record in zip(keys, _read(prefetch, keys), strict=True):
-        if record is not None and not is_stub(record[VALUE]):
+        if record is not None and (isinstance(record[VALUE], bytes) or not is_stub(record[VALUE])):
             need, size = prefetch.needs[key], len(record[VALUE])
             if need in _INLINE or (prefetch.room > 0 and (need is not _HEADER or size <= CACHED_BYTES_MAX)):
                 prefetch.room -= size
