@@ -10,6 +10,7 @@ import signal
 import time
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import uvloop
 
@@ -240,7 +241,10 @@ def _run_jobs(address: str, count: int) -> None:
         queue = rq.Queue(connection=connection)
         for _ in range(count):
             queue.enqueue("os.getpid")
-        rq.SimpleWorker([queue], connection=connection).work(burst=True, logging_level="ERROR")
+        worker: Any = rq.SimpleWorker([queue], connection=connection)
+        # At its end, a worker sometimes waits a minute for the thread that listens for remote commands.
+        worker.subscribe = lambda: None
+        worker.work(burst=True, logging_level="ERROR")
         for number, handler in handlers.items():
             signal.signal(number, handler)
         if queue.count or queue.failed_job_registry.count:
