@@ -12,6 +12,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.read_view import ReadView
 from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
 from balsadb.kv.store.records import holds_stub
+from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.storage.state.checkpoint_batch import LARGE_VALUE, RECORD, RECORDS_END
 from balsadb.storage.state.reading import StateReader
 from balsadb.storage.state.rocksdb import StateStore
@@ -168,6 +169,26 @@ def test_a_scan_ends_before_the_pages_of_large_elements(node):
     node.do("RPUSH k " + f"{LARGE} " * 9)
     node.restart()
     assert node.store.slice(b"", 100)[0] == [(b"k", 0)]
+
+
+@pytest.mark.patches
+def test_the_keys_of_a_database_are_listed_without_their_values(node, monkeypatch):
+    keys = [f"k{n:03}" for n in range(300)]
+    node.batch(*[f"SET {key} {LARGE}" for key in keys], "MOVE k000 1")
+    node.restart()
+    node.batch("DEL k001", "EXPIRE k002 90", "SET new 1")
+    monkeypatch.setattr(StateReader, "_find_both", lambda *_: pytest.fail("a value was read"))
+    assert [key.decode() for key in node.machine.statistics.keys(0)] == [*keys[2:], "new"]
+    assert list(node.machine.statistics.keys(1)) == [b"k000"]
+
+
+def test_a_digest_can_be_suspended_between_the_values_of_deleted_keys(node):
+    node.batch(*[f"SET k{n} {LARGE * 4}" for n in range(20)])
+    node.restart()
+    node.batch(*[f"DEL k{n}" for n in range(20)])
+    pauses = []
+    node.machine.digest(WorkMeter(lambda: pauses.append(1), 3))
+    assert len(pauses) >= 20
 
 
 CHANGES = [*FILLS[:4] * 3, *["EXPIRE k 90", "EXPIRE k 7", "PERSIST k", "GETEX k EX 30"] * 4, *REMOVALS[:-1]]

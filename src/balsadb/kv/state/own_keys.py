@@ -7,7 +7,6 @@ refused. Scans, counts, expiry and eviction go through this module, which alone 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import takewhile
 from typing import Final
 
 from balsadb.kv.state.keyspace import Keyspace
@@ -40,9 +39,12 @@ def slice_keys(
 def all_keys(space: Keyspace, database: int) -> Iterator[bytes]:
     """Yield the keys of any database in byte order, with those that have expired."""
     first, end = keys_of(space.databases.generations[database])
-    for name in takewhile(lambda name: name < end, space.store):
-        if name >= first and _is_own(space, database, key_of(name)):
-            yield key_of(name)
+    start: bytes | None = first
+    while start is not None and start < end:
+        found, start = space.store.slice(start, _COUNTED_KEYS)
+        for name, _ in found:
+            if name < end and _is_own(space, database, key_of(name)):
+                yield key_of(name)
 
 
 def count_keys(space: Keyspace) -> int:

@@ -51,6 +51,13 @@ def _named(stored: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes
         yield stored_name(key), data
 
 
+def _metered(records: Iterator[tuple[bytes, bytes]], meter: WorkMeter) -> Iterator[tuple[bytes, bytes]]:
+    for name, data in records:
+        if len(data) >= UNIT_BYTES:
+            meter.add(len(data) // UNIT_BYTES)
+        yield name, data
+
+
 class StateReader:
     """The read operations on a state, built on a subclass's point lookups and iterators."""
 
@@ -101,7 +108,8 @@ class StateReader:
     def _whole_records(
         self, first: bytes, end: bytes, meter: WorkMeter | None = None
     ) -> Iterator[tuple[bytes, bytes]]:
-        return whole_records(joined_records(_named(self._range(first, end, meter)), self._find_both))
+        records = joined_records(_named(self._range(first, end)), self._find_both)
+        return whole_records(records if meter is None else _metered(records, meter))
 
     def records_within(self, names: Range) -> Iterator[tuple[bytes, bytes]]:
         """Yield the encoded records of a range with their storage keys, in key order."""
@@ -117,19 +125,14 @@ class StateReader:
         for key, value in self._range(REQUEST_PART, REQUEST_PARTS_END):
             yield key[len(REQUEST_PART) :], value
 
-    def _range(
-        self, first: bytes, end: bytes, meter: WorkMeter | None = None
-    ) -> Iterator[tuple[bytes, bytes]]:
+    def _range(self, first: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
         cursor = self._cursor(for_range=True)
         cursor.seek(first)
         while cursor.valid():
             key = cursor.key()
             if key >= end:
                 break
-            value = cursor.value()
-            if meter is not None and len(value) >= UNIT_BYTES:
-                meter.add(len(value) // UNIT_BYTES)
-            yield key, value
+            yield key, cursor.value()
             cursor.next()
         # A corrupt block ends the iteration silently, so check the cursor's status.
         self._do("read", cursor.status)
