@@ -170,6 +170,25 @@ def test_a_pipeline_that_needs_no_value_brings_none_into_memory(words, reply):
     assert rig.machine.store.cache.cached_bytes == 0
 
 
+@pytest.mark.parametrize(
+    "command", [b"LLEN k000", b"RENAME k001 k000", b"COPY k001 k000", b"ZUNIONSTORE k000 1 absent"]
+)
+def test_a_value_that_is_counted_or_overwritten_is_not_prefetched(command):
+    rig = on_disk(b"RPUSH", VALUE)
+    loaded: list[bytes] = []
+    get_many = rig.base.get_many
+    rig.base.get_many = lambda keys: loaded.extend(keys) or get_many(keys)
+    with in_little_memory(rig):
+        assert write(rig, command.split())[0] in (OK, 0, 1)
+    assert b"k000" not in loaded
+
+
+def test_a_destination_that_is_also_a_source_is_prefetched():
+    rig = on_disk(b"SET", VALUE)
+    with in_little_memory(rig):
+        assert write(rig, b"BITOP NOT k000 k000".split()) == [len(VALUE)]
+
+
 def test_a_scan_for_a_type_brings_no_value_into_memory():
     rig = on_disk(b"SET", VALUE)
     with in_little_memory(rig, prefetched=False):

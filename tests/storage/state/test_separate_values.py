@@ -30,7 +30,7 @@ FILLS = [
     f'JSON.SET k $ "{LARGE}"',
 ]
 READS = ["TTL k", "TYPE k", "EXISTS k", "TOUCH k", "STRLEN k", "OBJECT ENCODING k", "MEMORY USAGE k"]
-READS += ["KEYS *", "SCAN 0 TYPE hash", "RAFT.VERSIONS k"]
+READS += ["KEYS *", "SCAN 0 TYPE hash", "RAFT.VERSIONS k", "HLEN k", "LLEN k", "SCARD k", "ZCARD k", "XLEN k"]
 WRITES = ["EXPIRE k 90", "PERSIST k", "SET k new NX", "EVAL redis.call('EXPIRE','k',80) 0", "PEXPIRE k 70000"]
 REMOVALS = ["DEL k", "SET k new", "SET k new EX 9", "MSET k new", "PEXPIRE k 1", "FLUSHDB", "FLUSHALL"]
 

@@ -73,6 +73,11 @@ _LOOKING: Final = {
     if _looks(command)
     for name in (command.name, command.name.lower())
 }
+_OVERWRITING: Final = {
+    name: tuple(spec for spec in command.specs if b"OW" in spec.access)
+    for name, command in _LOOKING.items()
+    if any(b"OW" in spec.access for spec in command.specs)
+}
 
 
 def _keys(argv: list[bytes], blind: bool) -> Iterable[bytes]:
@@ -98,6 +103,12 @@ def _keys(argv: list[bytes], blind: bool) -> Iterable[bytes]:
         return [argv[at] for at in key_places(command.specs, argv)]
     last = command.last_key if command.last_key >= 0 else len(argv) + command.last_key
     return argv[command.first_key : last + 1 : command.step]
+
+
+def _overwritten(argv: list[bytes]) -> list[bytes]:
+    """Return the destinations of a command such as RENAME or BITOP, which does not read their values."""
+    specs = _OVERWRITING.get(argv[0])
+    return [] if specs is None else [argv[at] for at in key_places(specs, argv)]
 
 
 def _need(argv: list[bytes]) -> Need:
@@ -230,7 +241,14 @@ def _cold_names_of(
         return _cold_due_names(space, space.log_time_ms, steps * _keys_per_step(space)), _HEADER
     names = [space.name(key) for key in islice(_keys(argv, is_plain), keys_max)]
     space.meter.units += len(names)
-    return _missing(space, names, argv, _need(argv) if names else _HEADER)
+    need = _need(argv) if names else _HEADER
+    if need is _VALUE and (overwritten := _overwritten(unwrap_once(argv))):
+        if missing := [name for name in names if store.cache.shallow(name) is MISSING]:
+            return missing, _SHALLOW
+        for key in overwritten:
+            if (name := space.name(key)) in names:
+                names.remove(name)  # only once, because it may be a source too
+    return _missing(space, names, argv, need)
 
 
 def _missing(space: Keyspace, names: list[bytes], argv: list[bytes], need: Need) -> tuple[list[bytes], Need]:

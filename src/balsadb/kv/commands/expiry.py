@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final
 
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.needs import Expiry, Headers
+from balsadb.kv.commands.needs import Headers, Summary
 from balsadb.kv.commands.notifications import notify_expiry
 from balsadb.kv.commands.set_options import SECOND_MS, parse_options, positive_deadline
 from balsadb.kv.protocol import event_classes as events
@@ -165,7 +165,7 @@ _generic.command(
     "key seconds [NX | XX | GT | LT]",
     "Set a key's time to live in seconds; return 1 if it was set",
     handler=partial(_expire, SECOND_MS, True, b"expire"),
-    prefetch=Expiry(),
+    prefetch=Summary(),
 )
 _generic.command(
     "PEXPIRE",
@@ -176,7 +176,7 @@ _generic.command(
     "key milliseconds [NX | XX | GT | LT]",
     "Set a key's time to live in milliseconds; return 1 if it was set",
     handler=partial(_expire, 1, True, b"pexpire"),
-    prefetch=Expiry(),
+    prefetch=Summary(),
 )
 _generic.command(
     "EXPIREAT",
@@ -187,7 +187,7 @@ _generic.command(
     "key unix-seconds [NX | XX | GT | LT]",
     "Set a key's expiry time in Unix seconds; return 1 if it was set",
     handler=partial(_expire, SECOND_MS, False, b"expireat"),
-    prefetch=Expiry(),
+    prefetch=Summary(),
 )
 _generic.command(
     "PEXPIREAT",
@@ -198,11 +198,11 @@ _generic.command(
     "key unix-milliseconds [NX | XX | GT | LT]",
     "Set a key's expiry time in Unix milliseconds; return 1 if it was set",
     handler=partial(_expire, 1, False, b"pexpireat"),
-    prefetch=Expiry(),
+    prefetch=Summary(),
 )
 
 
-@_generic.command("PERSIST", 2, "2.2.0", "write fast", "1:RW update", "key", prefetch=Expiry())
+@_generic.command("PERSIST", 2, "2.2.0", "write fast", "1:RW update", "key", prefetch=Summary())
 def persist(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove a key's expiry time; return 1 if it had one."""
     record = shallow_record(space, argv[1])

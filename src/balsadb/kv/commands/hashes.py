@@ -10,7 +10,7 @@ from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cu
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.expiry import suits
 from balsadb.kv.commands.floats import Infinite, add_floats, format_float, parse_float
-from balsadb.kv.commands.needs import Items
+from balsadb.kv.commands.needs import Items, Summary
 from balsadb.kv.commands.range_replies import Wrap, array, check_range, range_reply
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.commands.set_options import SECOND_MS
@@ -19,6 +19,7 @@ from balsadb.kv.protocol.errors import NOT_A_FLOAT, OVERFLOW, CommandFailed, inv
 from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Pairs, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.shallow_reads import count_items
 from balsadb.kv.store.pages import HASH, Collection
 from balsadb.kv.types.btree import Show, keys_of
 from balsadb.kv.types.hashes import Hash, field_deadline, field_value
@@ -145,11 +146,10 @@ def hdel(space: Keyspace, argv: list[bytes]) -> Reply:
     return gone
 
 
-@_hash.command("HLEN", 2, "2.0.0", "readonly fast", "1:RO", "key")
+@_hash.command("HLEN", 2, "2.0.0", "readonly fast", "1:RO", "key", prefetch=Summary())
 def hlen(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the number of fields."""
-    found = find(space, argv[1])
-    return 0 if found is None else len(found)
+    return count_items(space, argv[1], HASH)
 
 
 @_hash.command("HSTRLEN", 3, "3.2.0", "readonly fast", "1:RO", "key field", prefetch=Items(HASH))

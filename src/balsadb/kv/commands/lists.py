@@ -7,13 +7,14 @@ from typing import Any, Final
 
 from balsadb.kv.commands.arguments import slice_bounds, take_count, take_integer, take_negatable, take_timeout
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.needs import ListEnd, Positions
+from balsadb.kv.commands.needs import ListEnd, Positions, Summary
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.shallow_reads import count_items
 from balsadb.kv.store.pages import LIST
 from balsadb.kv.types.btree import Tree, looks_at, show_values
 from balsadb.kv.types.long_lists import SLICE_ITEMS, skip, total_length
@@ -343,11 +344,10 @@ def _find_non_empty(space: Keyspace, argv: list[bytes]) -> Reply:
 # ---------------------------------------------------------------- by position
 
 
-@_list.command("LLEN", 2, "1.0.0", "readonly fast", "1:RO", "key")
+@_list.command("LLEN", 2, "1.0.0", "readonly fast", "1:RO", "key", prefetch=Summary())
 def llen(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the length of a list; 0 if the key does not exist."""
-    tree = find(space, argv[1])
-    return 0 if tree is None else len(tree)
+    return count_items(space, argv[1], LIST)
 
 
 @_list.command("LINDEX", 3, "1.0.0", "readonly", "1:RO access", "key index", prefetch=Positions(LIST, 3))

@@ -69,8 +69,8 @@ class Shallow(Prefetch):
         return Need.SHALLOW
 
 
-class Expiry(Shallow):
-    """Prefetching for commands that only change a key's expiry time."""
+class Summary(Shallow):
+    """Prefetching for commands that only count a key's items or change its expiry time."""
 
     def missing_pages(self, space: Keyspace, collection: Collection, argv: list[bytes]) -> list[bytes] | None:
         """Request a dry run only for a hash whose fields have TTLs."""

@@ -7,7 +7,7 @@ from typing import Any, Final
 from balsadb.kv.commands.arguments import take_count, take_integer
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.needs import Items
+from balsadb.kv.commands.needs import Items, Summary
 from balsadb.kv.commands.notifications import notify_stored
 from balsadb.kv.commands.operands import Operand, Union, find_operands, without
 from balsadb.kv.commands.options import each_option
@@ -17,6 +17,7 @@ from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply, Reply, SetReply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.shallow_reads import count_items
 from balsadb.kv.store.pages import SET
 from balsadb.kv.types.btree import ABSENT, Tree, keys_of, looks_at, show_keys
 from balsadb.kv.types.long_lists import convert, release, sort, total_length
@@ -91,11 +92,10 @@ def smismember(space: Keyspace, argv: list[bytes]) -> Reply:
     return [int(tree is not None and tree.get(member) is not ABSENT) for member in argv[2:]]
 
 
-@_set.command("SCARD", 2, "1.0.0", "readonly fast", "1:RO", "key")
+@_set.command("SCARD", 2, "1.0.0", "readonly fast", "1:RO", "key", prefetch=Summary())
 def scard(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the number of members."""
-    tree = find(space, argv[1])
-    return 0 if tree is None else len(tree)
+    return count_items(space, argv[1], SET)
 
 
 _UNSORTED: Final = "nondeterministic_output_order"

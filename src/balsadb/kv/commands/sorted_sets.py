@@ -9,7 +9,7 @@ from typing import Any, Final
 from balsadb.kv.commands.arguments import take_score
 from balsadb.kv.commands.collection_scans import ScanOptions, scan_tree, take_cursor
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.needs import Items, Members
+from balsadb.kv.commands.needs import Items, Members, Summary
 from balsadb.kv.commands.notifications import notify_stored
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
@@ -17,6 +17,7 @@ from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.reply import ErrorReply, NullArray, Pairs, Reply
 from balsadb.kv.protocol.scores import SCORE_BYTES, parse_score
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.shallow_reads import count_items
 from balsadb.kv.store.pages import SORTED_SET, Collection
 from balsadb.kv.types.btree import keys_of
 from balsadb.kv.types.long_lists import convert, derive, release, total_length
@@ -214,11 +215,10 @@ def zmscore(space: Keyspace, argv: list[bytes]) -> Reply:
     return [None if ranking is None else ranking.score(member) for member in argv[2:]]
 
 
-@_zset.command("ZCARD", 2, "1.2.0", "readonly fast", "1:RO", "key")
+@_zset.command("ZCARD", 2, "1.2.0", "readonly fast", "1:RO", "key", prefetch=Summary())
 def zcard(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the number of members."""
-    ranking = find(space, argv[1])
-    return 0 if ranking is None else len(ranking)
+    return count_items(space, argv[1], SORTED_SET)
 
 
 def _rank(backwards: bool, space: Keyspace, argv: list[bytes]) -> Reply:

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
+from balsadb.kv.commands.needs import Summary
 from balsadb.kv.commands.options import OPTIONS_MAX, each_option
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
@@ -13,6 +14,7 @@ from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed,
 from balsadb.kv.protocol.features import ROBUST, Features
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.shallow_reads import count_items
 from balsadb.kv.store.pages import STREAM, Collection
 from balsadb.kv.types.long_lists import derive, release, total_length
 from balsadb.kv.types.stream_producers import DEFAULT_SECONDS, DEFAULT_SIZE, find_message, remember, token_of
@@ -315,11 +317,10 @@ def xtrim(space: Keyspace, argv: list[bytes]) -> Reply:
     return 0 if stream is None else options.trim(space, argv[1], stream, False)
 
 
-@_stream.command("XLEN", 2, "5.0.0", "readonly fast", "1:RO", "key")
+@_stream.command("XLEN", 2, "5.0.0", "readonly fast", "1:RO", "key", prefetch=Summary())
 def xlen(space: Keyspace, argv: list[bytes]) -> Reply:
     """Return the number of entries."""
-    stream = find(space, argv[1])
-    return 0 if stream is None else len(stream)
+    return count_items(space, argv[1], STREAM)
 
 
 @_stream.command("XDEL", -3, "5.0.0", "write fast", "1:RW delete", "key id [id ...]")

@@ -5,9 +5,11 @@ Whether they get a stub depends on the node's cache, so their effects and replie
 
 from __future__ import annotations
 
+from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE, Record
-from balsadb.kv.types.hashes import is_stub_with_deadlines
+from balsadb.kv.types.hashes import Hash, has_deadlines, is_stub_with_deadlines
 
 
 def shallow_record(space: Keyspace, key: bytes, is_use: bool = True) -> Record | None:
@@ -26,3 +28,19 @@ def shallow_record(space: Keyspace, key: bytes, is_use: bool = True) -> Record |
         space.observed.used(name)
     record = cell.record()
     return space.records.get(name) if is_stub_with_deadlines(record[VALUE]) else record
+
+
+def count_items(space: Keyspace, key: bytes, kind: int) -> int:
+    """Return the length of a collection, or 0. Raises CommandFailed if the key has another type."""
+    if space.has_overdue:
+        space.meter.add(1)
+    name = space.name(key)
+    cell = space.records.shallow(name)
+    if cell is None or (space.has_overdue and space.is_due(cell.deadline_ms)):
+        space.observed.found(name, False)
+        return 0
+    space.observed.found(name, True)
+    value = space.records.value(name) if is_stub_with_deadlines(cell.value) else cell.value
+    if not isinstance(value, Collection) or value.kind != kind:
+        raise CommandFailed(WRONG_TYPE)
+    return len(Hash(space, value)) if has_deadlines(value) else value.count
