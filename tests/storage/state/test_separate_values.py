@@ -13,9 +13,9 @@ from balsadb.kv.apply.read_view import ReadView
 from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
 from balsadb.kv.store.records import holds_stub
 from balsadb.kv.store.work_meter import WorkMeter
-from balsadb.storage.state.checkpoint_batch import LARGE_VALUE, RECORD, RECORDS_END
+from balsadb.storage.state.checkpoint_batch import LARGE_VALUE, LARGE_VALUES_END, RECORD, RECORDS_END
 from balsadb.storage.state.reading import StateReader
-from balsadb.storage.state.rocksdb import StateStore
+from balsadb.storage.state.rocksdb import BLOCK_CACHE_BYTES, StateStore
 from kv.conftest import Fed, at_level, plain, words
 
 LARGE = "v" * 5_000
@@ -58,7 +58,7 @@ class Node(Fed):
         return size
 
     def separate(self) -> list[bytes]:
-        return [key[1:] for key, _ in self.store._range(LARGE_VALUE, RECORD)]
+        return [key[1:] for key, _ in self.store._range(LARGE_VALUE, LARGE_VALUES_END)]
 
     def restart(self) -> None:
         self.machine.freeze()
@@ -163,6 +163,19 @@ def test_a_missing_value_is_a_fault_of_the_node(node):
     node.store.write(batch)
     with pytest.raises(LocalFault, match="large value is missing"):
         node.store.get(b"k")
+
+
+@pytest.mark.parametrize("small_keys", [0, 100])
+def test_a_scan_of_database_0_reads_no_large_value_of_another_database(node, small_keys):
+    node.batch("SETBIT k 2400000 1", "MOVE k 1")
+    node.write_oldest()
+    node.batch("DEL k", *(f"SET {number} v" for number in range(small_keys)))
+    node.restart()
+    for capacity in (0, BLOCK_CACHE_BYTES):  # empty the cache, which `write_oldest` has filled
+        node.store._block_cache.set_capacity(capacity)
+    for command in ("SCAN 0", "RAFT.RANDOMKEY 12345678"):
+        node.read(command)
+        assert node.store.properties(["block-cache-usage"])["block-cache-usage"] < 300_000, command
 
 
 def test_a_scan_ends_before_the_pages_of_large_elements(node):

@@ -242,8 +242,8 @@ def random_key(space: Keyspace, argv: list[bytes]) -> Reply:
     # `argv[1]` is 8 random bytes, which select a point between the database's first and last key.
     chance = int.from_bytes(argv[1][:8], "big")
     some, then, _ = slice_keys(space, b"", RANDOM_ALL_MAX)
-    if some and then is None:
-        return some[chance % len(some)]
+    if then is None:
+        return some[chance % len(some)] if some else None
     start = some[0] if some else b""
     last = last_key(space)
     if last is None:

@@ -6,6 +6,7 @@ The event loop builds the batches a little at a time, and a worker thread writes
 Keys on disk begin with a byte that says what they are:
 
     c<...>   a large value, under the RocksDB key of its record. These sort first, so no scan runs into them
+    cf       the end of the large values
     d<key>   a record of database 0: revision, expiry time if there is one, value
     e<name>  a record of another database, or a page of a collection: its storage key without the prefix
              (`kv.store.key_encoding`)
@@ -25,6 +26,9 @@ from rocksdict import WriteBatch
 from balsadb.kv.store.key_encoding import FIRST_OTHER, NAMED, Range, quoted, unquoted
 
 LARGE_VALUE: Final = b"c"
+LARGE_VALUES_END: Final = b"cf"
+"""An empty entry behind the large values of each SST file. Without it, RocksDB reads the last value of every
+file for a seek to the first record, and for a step back from a file's first record."""
 RECORD: Final = b"d"
 NAMED_RECORD: Final = b"e"
 RECORDS_END: Final = b"f"
@@ -62,7 +66,7 @@ def stored_name(key: bytes) -> bytes:
 class CheckpointBatch:
     """The content of one checkpoint."""
 
-    __slots__ = ("_into", "_left", "kept", "longest", "parts", "size")
+    __slots__ = ("_has_values", "_into", "_left", "kept", "longest", "parts", "size")
 
     def __init__(self) -> None:
         """Start an empty checkpoint."""
@@ -74,6 +78,7 @@ class CheckpointBatch:
         """Approximate total size in bytes."""
         self.longest = 0
         """Bytes of the longest change, if that is longer than `PART_BYTES`."""
+        self._has_values = False
         self._begin_part()
 
     def _begin_part(self) -> None:
@@ -104,9 +109,16 @@ class CheckpointBatch:
 
     def put_large(self, key: bytes, stub: bytes, value: bytes) -> None:
         """Set a key to an encoded record with a stub, and store its value separately."""
+        self.end_values()
         self._into[value_key(key)] = value  # in one write batch, so that a reader sees both or neither
         self._into[stored_key(key)] = stub
         self._count(len(stub) + len(value))
+
+    def end_values(self) -> None:
+        """Add `LARGE_VALUES_END`, which every checkpoint with a large value needs."""
+        if not self._has_values:
+            self._has_values = True
+            self._into[LARGE_VALUES_END] = b""
 
     def keep_value(self, key: bytes) -> None:
         """Store separately the value that a key had before this batch, if that is still in its record."""

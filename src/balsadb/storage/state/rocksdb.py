@@ -424,6 +424,7 @@ def _separated(
                 parts.append(WriteBatch(raw_mode=True))
                 parts[-1][value_key(key)] = value
                 checkpoint.size += len(value)
+                checkpoint.end_values()
     return parts
 
 
