@@ -128,7 +128,8 @@ def test_rocksdb_has_the_same_and_a_backup_gets_whole_pages(tmp_path) -> None:
     store = StateStore(str(tmp_path / "state"))
     try:
         node = run_beside_memory(store, 4, 50_000, 300)
-        assert any(is_patch(name) for name, _ in store.slice(b"", 10_000)[0])
+        _, first_page = store.slice(b"", 10_000)
+        assert any(is_patch(name) for name, _ in store.slice(first_page, 10_000)[0])
         records = [(stored_key(name), encode_record(one)) for name, one in node.machine.store.sorted_items()]
         assert list(store.raw_records()) == records
         assert len(records) == store.metadata.keys
