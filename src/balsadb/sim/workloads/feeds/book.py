@@ -58,7 +58,8 @@ class Book:
                     raise SafetyViolation("feeds", f"{element!r} is taken twice", index=index)
                 self.taken[element] = outcome.node, outcome.boot
                 self.seen.add(element)
-        records = reference.records(DATABASE, FOLLOWED)
+        # The feed reports an expiry when the key is removed, which a backlog can put off to a later entry.
+        records = reference.stored_records(DATABASE, FOLLOWED)
         contents = {key: _shown(one) for key, one in zip(FOLLOWED, records, strict=True) if one}
         if contents != self._contents[-1]:
             self._note(index, contents)
