@@ -109,13 +109,6 @@ class Reference(StateMachine):
         self._space.select(0)
         return found
 
-    def stored_records(self, database: int, keys: Sequence[bytes]) -> list[Record | None]:
-        """Like `records`, but include the keys that have expired and are not removed yet."""
-        self._space.select(database)
-        found = [self.store.get(self._space.name(key)) for key in keys]
-        self._space.select(0)
-        return found
-
 
 class WatchedMachine(StateMachine):
     """A server's state machine, which reports each entry to the checkers and triggers the injected bugs."""

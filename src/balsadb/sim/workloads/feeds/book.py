@@ -8,6 +8,7 @@ from typing import TypeAlias
 from balsadb.kv.apply.machine import Outcome
 from balsadb.kv.commands.keys import type_of
 from balsadb.kv.protocol.reply import Publication
+from balsadb.kv.store.key_encoding import in_generation, quoted
 from balsadb.kv.store.records import VALUE, Record
 from balsadb.raft.types import Index, NodeId
 from balsadb.sim.failures import SafetyViolation
@@ -59,7 +60,8 @@ class Book:
                 self.taken[element] = outcome.node, outcome.boot
                 self.seen.add(element)
         # The feed reports an expiry when the key is removed, which a backlog can put off to a later entry.
-        records = reference.stored_records(DATABASE, FOLLOWED)
+        generation = reference.databases.generations[DATABASE]
+        records = [reference.store.get(in_generation(quoted(key), generation)) for key in FOLLOWED]
         contents = {key: _shown(one) for key, one in zip(FOLLOWED, records, strict=True) if one}
         if contents != self._contents[-1]:
             self._note(index, contents)
