@@ -50,6 +50,16 @@ def pass_time(rig, ms) -> None:
         rig.step()
 
 
+@pytest.mark.parametrize(("keys", "is_long"), [(1, False), (7, False), (100, True)])
+def test_only_a_count_of_many_sketches_is_a_long_read(keys, is_long):
+    rig = SizesRig(Limits())
+    rig.do([b"PFADD", b"sketch", *ITEMS])
+    request = rig.look("PFCOUNT" + " sketch" * keys)
+    rig.settle()
+    assert request.replies == [pytest.approx(len(ITEMS), rel=0.05)]
+    assert (request.progress is not None) is is_long
+
+
 @pytest.mark.parametrize(
     ("command", "streamed"),
     [("LRANGE list 0 -1", True), ("KEYS [0-9]*", True), ("SORT_RO list", False)],

@@ -17,7 +17,9 @@ _hyperloglog = Family("hyperloglog")
 _NO_SKETCH: Final = ErrorReply(b"WRONGTYPE Key is not a valid HyperLogLog string value.")
 _CORRUPTED: Final = ErrorReply(b"INVALIDOBJ Corrupted HLL object detected")
 _UNION_ITEMS: Final = REGISTERS // 4
-"""In a script, reading all registers of a sketch counts towards the step limit like this many items."""
+"""In a script, reading all registers of a sketch counts towards the step limit like this many items.
+
+The work meter counts far fewer, or every PFCOUNT would be a long read."""
 
 
 def _find(space: Keyspace, key: bytes) -> StringRecord | None:
@@ -29,7 +31,7 @@ def _find(space: Keyspace, key: bytes) -> StringRecord | None:
 
 
 def _union(space: Keyspace, keys: list[bytes]) -> bytearray:
-    space.look(_UNION_ITEMS * len(keys))
+    space.looked += _UNION_ITEMS * len(keys)
     union = Union()
     for key in keys:
         record = _find(space, key)
@@ -39,7 +41,7 @@ def _union(space: Keyspace, keys: list[bytes]) -> bytearray:
 
 
 def _count(space: Keyspace, key: bytes) -> int:
-    space.look(_UNION_ITEMS)
+    space.looked += _UNION_ITEMS
     record = _find(space, key)
     count = 0 if record is None else count_of(record[VALUE])
     if count is None:
