@@ -277,7 +277,12 @@ class Pipeline:
     def _advance_long_reads(self, effects: Effects) -> None:
         """Give the long reads a time slice, and make the checkpoint that one of them may wait for."""
         waiting = self._pending() & ~_NEVER_WAITS
+        writes = self._queues.proposals.depths
+        answered = len(effects.finished)
         self._runner.advance_heavy_reads(self._queues.have_in_flight(self._may_apply_later()))
+        may_end_large = len(effects.finished) > answered and not self._queues.large.is_idle()
+        if may_end_large or self._queues.proposals.depths != writes:  # a read may queue an internal write
+            waiting &= ~_REQUESTS
         may_freeze = self._checkpoints.wanted and self._machine.applied_index <= self._node.durable_index
         if may_freeze and not self._executor.handed:
             self._executor.freeze()
