@@ -37,6 +37,9 @@ COMPILED_LONG := $(COMPILED_CORE) $(patsubst %,tests/e2e/test_%.py,nemesis exact
 	hostile_input large_collections snapshots secured failures recover)
 
 CRASHES := tests/sim/test_crash_points.py tests/storage
+KUBERNETES := tests/deploy/test_kubernetes.py
+# Finds the programs of .ci/install, and lets a test fail instead of skipping it if one is missing.
+EVERYTHING := PATH="$(CURDIR)/.venv-tools/bin:$$PATH" BALSADB_TEST_EVERYTHING=1
 
 files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,$(path)),$(path)))
 
@@ -44,7 +47,7 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 	test-properties test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
 	test-without-linux test-same-results test-levels test-last-release test-ecosystem outages \
 	check tidy coverage docs site sim sim-kinds mutants programs suites fuzz soak dist native bench fairness \
-	test-searches instructions clean
+	test-searches test-kubernetes test-settings setup-programs instructions clean
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
@@ -113,10 +116,10 @@ ci:
 # After a failure or Ctrl-C, the same command continues on the same commit.
 test-all:
 	@.ci/install
-	@MAKEFLAGS="VENV=.venv-ci NATIVE=.venv-ci-native" BALSADB_TEST_EVERYTHING=1 \
-		$(PYTHON) .ci/run_stages.py --resume build/test-all test-long test-alone mutants ci test-native-alone \
-		test-native-long test-oldest-libraries test-newest-python test-same-results test-levels test-without-linux \
-		'outages PAGE=' test-last-release test-properties test-searches sim sim-kinds
+	@MAKEFLAGS="VENV=.venv-ci NATIVE=.venv-ci-native" $(EVERYTHING) \
+		$(PYTHON) .ci/run_stages.py --resume build/test-all test-long test-kubernetes test-alone mutants ci \
+		test-native-alone test-native-long test-oldest-libraries test-newest-python test-same-results test-levels \
+		test-without-linux 'outages PAGE=' test-last-release test-properties test-searches sim sim-kinds
 
 # `make test` with Linux's own files and calls hidden, as a stand-in for macOS.
 test-without-linux: $(TEST)
@@ -128,7 +131,12 @@ test-properties: $(TOOLS)
 	$(BIN)/python $(PARALLEL) -m 'hypothesis and $(SHORT)'
 
 test-long: $(TOOLS)
-	$(BIN)/python $(PARALLEL) -m 'long and not alone' $(addprefix --ignore=,tests/mutants $(CRASHES))
+	$(BIN)/python $(PARALLEL) -m 'long and not alone' $(addprefix --ignore=,tests/mutants $(CRASHES) $(KUBERNETES))
+
+# The Helm chart on a real control plane. It needs root, and micromamba to install Kubernetes.
+test-kubernetes: $(TEST)
+	.ci/install --kubernetes
+	$(EVERYTHING) $(BIN)/python $(PYTEST) $(KUBERNETES)
 
 test-alone: $(TOOLS)
 	$(BIN)/python $(PYTEST) -m alone
@@ -157,7 +165,8 @@ test-levels: $(TEST)
 
 # What follows other projects' newest releases, and may fail without a change of ours.
 test-ecosystem:
-	@$(PYTHON) .ci/run_stages.py --resume build/test-ecosystem programs 'programs NAMES=--proxy' suites 'suites NAMES=--proxy'
+	@$(PYTHON) .ci/run_stages.py --resume build/test-ecosystem test-settings programs 'programs NAMES=--proxy' \
+		suites 'suites NAMES=--proxy'
 
 # The lines and branches that `make test` runs in its own processes, in build/coverage/. ONLY=raft for one folder.
 coverage: $(TOOLS)
@@ -206,10 +215,16 @@ mutants: $(TEST)
 # Runs the newest versions of popular Redis applications on a cluster and on Redis. NAMES="rq celery" selects some,
 # and PACKAGES="celery==5.3.* redis==4.6.*" installs other versions. NAMES=--shard runs them in a shard.
 # Three of the programs need Node.js and npm.
-programs: $(TOOLS)
+programs: setup-programs
+	$(PROGRAMS)/bin/python tests/programs/run.py $(NAMES)
+
+# Tries each setting that the manual gives for those applications.
+test-settings: setup-programs
+	$(BIN)/python $(PYTEST) tests/redis_py/test_documented_settings.py
+
+setup-programs: $(TOOLS)
 	$(BIN)/uv venv --quiet --allow-existing --python $(BIN)/python $(PROGRAMS)
 	$(BIN)/uv pip install --quiet --upgrade --python $(PROGRAMS)/bin/python -e '.[programs]' $(PACKAGES)
-	$(PROGRAMS)/bin/python tests/programs/run.py $(NAMES)
 
 # Other projects' own test suites, on a node and on Redis; prints the tests that differ. NAMES="rq kombu" selects some.
 suites: $(TOOLS)

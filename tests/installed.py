@@ -18,14 +18,14 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 PACKAGES: Final[Mapping[str, str]] = {
-    "actionlint": "",  # checks the GitHub workflows; Debian does not have it
+    "actionlint": "",  # checks the GitHub workflows
     "bash": "bash",  # runs the commands of the documentation
     "chromium": "chromium",  # opens the dashboard
     "curl": "curl",  # asks /readyz, as operators do
-    "etcd": "",  # this and the Kubernetes programs run the Helm chart; conda-forge has them
+    "etcd": "",  # this and the Kubernetes programs run the Helm chart
     "gcc": "gcc libc6-dev",  # compiles the package and the load generator
     "git": "git",  # gives a checkout to pip, and the code of earlier releases
-    "helm": "",  # renders the chart; .ci/install gets it
+    "helm": "",  # renders the chart
     "ip": "iproute2",  # makes networks of several machines
     "kube-apiserver": "",
     "kube-controller-manager": "",
@@ -43,7 +43,7 @@ PACKAGES: Final[Mapping[str, str]] = {
     "systemd-analyze": "systemd",  # judges the unit file
     "valgrind": "valgrind",  # counts instructions
 }
-"""The package of Debian that has each program."""
+"""The package of Debian that has each program. Where there is none, .ci/install uses conda-forge."""
 ALSO: Final[Mapping[str, tuple[str, ...]]] = {
     "chromium": ("chromium-browser", "google-chrome"),
     "gcc": ("cc",),
@@ -83,7 +83,7 @@ def require(name: str) -> str:
     """Return where a program is; without it the test is skipped."""
     found = find(name)
     if found is None and not PACKAGES[name]:
-        leave_out(name)
+        lacks(f"{name} (from conda-forge; see .ci/install)")
     return found or lacks(f"{name} (apt install {PACKAGES[name]})")
 
 
@@ -109,7 +109,7 @@ def lacks(what: str) -> NoReturn:
 
 
 def leave_out(what: str) -> NoReturn:
-    """Skip the running test also in CI, which can't install what it needs."""
+    """Skip the running test even with BALSADB_TEST_EVERYTHING, because another stage or system runs it."""
     import pytest
 
     pytest.skip(LACKS + what)

@@ -8,6 +8,8 @@ import sys
 
 import pytest
 
+from installed import lacks
+
 pytestmark = pytest.mark.long
 
 ALONE = ("unshare", "--map-root-user", "--net")
@@ -50,9 +52,10 @@ def _possible() -> bool:
     return subprocess.run([*ALONE, "ip", "link", "set", "lo", "up"], capture_output=True).returncode == 0
 
 
-@pytest.mark.skipif(not _possible(), reason="needs unshare and ip, and leave for a network of its own")
 def test_a_cluster_serves_soon_after_the_network_is_back():
     """The pauses of the kernels' own retransmission would keep it down for as long again."""
+    if not _possible():
+        lacks("unshare, ip and the permission to make a network namespace")
     done = subprocess.run([*ALONE, sys.executable, "-c", SCRIPT], capture_output=True, text=True, timeout=110)
     assert done.returncode == 0, done.stderr
     assert float(done.stdout) < 6

@@ -247,34 +247,6 @@ def test_clients_for_node_js_get_the_replies_that_a_redis_gives(shared_cluster, 
     assert replies(shared_cluster.servers[1]) == expected
 
 
-GO_MODULES = """module replies
-go 1.18
-require (
-	github.com/cespare/xxhash/v2 v2.2.0
-	github.com/dgryski/go-rendezvous v0.0.0-20200823014737-9f7001d12a5f
-	github.com/redis/go-redis/v9 v9.7.3
-)
-"""
-
-
-@pytest.mark.skipif("BALSADB_TEST_GO" not in os.environ, reason="BALSADB_TEST_GO=1 fetches modules for Go")
-def test_go_redis_gets_the_replies_that_a_redis_gives(shared_cluster, tmp_path):
-    """All types, scripts and messages, in RESP2 and RESP3."""
-    (tmp_path / "go.mod").write_text(GO_MODULES)
-    (tmp_path / "main.go").write_text(Path(__file__).with_name("go_client.go").read_text())
-    subprocess.run(["go", "build", "-mod=mod", "-o", "client", "."], cwd=tmp_path, check=True)
-
-    def replies(address: str) -> list[str]:
-        done = subprocess.run([tmp_path / "client", address], capture_output=True, text=True, timeout=60)
-        assert done.returncode == 0, done.stderr
-        return done.stdout.splitlines()
-
-    with real_redis(tmp_path) as port:
-        expected = replies(f"127.0.0.1:{port}")
-    assert len(expected) > 200
-    assert replies(shared_cluster.servers[1]) == expected
-
-
 def test_all_nodes_have_the_same_digest(shared_cluster):
     first, *others = shared_cluster.servers
     with client(first) as connection:

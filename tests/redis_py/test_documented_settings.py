@@ -1,6 +1,6 @@
 """Every setting in the tables of docs/programs.md and docs/redis-py.md is taken from its page and used.
 
-Most of these programs are only in the environment that `make programs` creates.
+Most of these programs are only in the environment that `make test-settings` creates.
 """
 
 from __future__ import annotations
@@ -214,8 +214,8 @@ def rows(section: str) -> list[str]:
 def python_with(package: str) -> str | Path:
     if importlib.util.find_spec(package):
         return sys.executable
-    if not any(PROGRAMS.glob(f"lib/*/site-packages/{package}")):
-        leave_out(f"the Python package {package} (make programs)")
+    if not PROGRAMS.exists():
+        leave_out(f"the Python package {package} (make test-settings)")
     return PROGRAMS / "bin" / "python"
 
 

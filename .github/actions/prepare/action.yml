@@ -7,15 +7,9 @@ runs:
     - name: Let git read a checkout of another user
       run: git config --system --add safe.directory '*'
       shell: bash
-    - uses: actions/setup-go@v6
+    - name: Install micromamba, with which .ci/install gets the programs that Debian does not have
+      uses: mamba-org/setup-micromamba@v2
       with:
-        go-version: stable
-        cache: false
-    - name: Install actionlint, which Debian does not have
-      run: GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
-      shell: bash
-    - uses: azure/setup-helm@v5
-      with:
-        version: v4.2.0
+        init-shell: none
     - run: .ci/install
       shell: bash
