@@ -115,7 +115,10 @@ def _read(reply: object, kind: type[_T]) -> _T | None:
 
 
 def directory_of(shards: ShardMap, cluster_id: str) -> Reply:
-    """Return the fourth part of CLERK HELLO: the family, this shard, and a row for each shard."""
+    """Return the directory of shards that a client gets in the reply to CLERK HELLO.
+
+    It has the id that all shards of this cluster share, this shard's key, and a row for each shard.
+    """
     rows: list[Reply] = [
         [one.key.encode(), [*one.databases], ",".join(one.servers).encode(), one.first_slot, int(one.divides)]
         for one in shards.shards
