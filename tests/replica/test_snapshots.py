@@ -314,6 +314,20 @@ def test_an_entry_in_hand_is_not_applied_on_top_of_the_state_that_includes_it():
     assert [request.replies for request in requests] == [[1], [UNKNOWN]]
 
 
+def test_the_checkpoint_at_the_fence_of_a_split_is_not_paced():
+    """Clients of the fenced database wait for it, and for the eviction from the cache that precedes it."""
+    rig = Rig(2, (1, 2, 3))
+    rig.follow()
+    rig.append(entry(1), entry(2), commit=2)
+    rig.replica.take_snapshot()
+    rig.turn()
+    assert not rig.replica.waits_for_checkpoints
+    rig.replica.gate.hold(2)
+    assert rig.replica.waits_for_checkpoints
+    rig.write()
+    assert not rig.replica.waits_for_checkpoints
+
+
 def test_an_install_waits_for_checkpoints_that_are_not_written():
     rig = Rig(2, (1, 2, 3), checkpoint_keys_max=1)
     rig.follow()

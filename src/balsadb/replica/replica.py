@@ -521,4 +521,5 @@ class Replica:
     @property
     def waits_for_checkpoints(self) -> bool:
         """Tell whether applying, and therefore clients, are stalled until a checkpoint is written."""
-        return self._executor.waits_for_checkpoints
+        is_at_fence = self.gate.held > self._checkpoints.durable_index
+        return is_at_fence or self._executor.waits_for_checkpoints
