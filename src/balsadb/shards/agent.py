@@ -16,7 +16,8 @@ from balsadb.shards.standing import StandingWatch
 from balsadb.shards.surroundings import Surroundings
 
 BUSY_SECONDS: Final = 0.01
-IDLE_SECONDS: Final = 0.1
+IDLE_SECONDS: Final = 0.2
+"""A node at rest wakes up this often anyway."""
 REPORT_MS: Final = 100
 
 

@@ -10,7 +10,7 @@ from balsadb.shards.surroundings import Surroundings
 QUIET_MS: Final = 3_000
 """A node that has not been asked anything for this long gets a PING."""
 PAUSE_MS: Final = 200
-"""The least time between two of these, which bounds their cost with many shards."""
+"""The least average time between two of these, which bounds their cost with many shards."""
 ASK_SECONDS: Final = 2.0
 MISSES_MAX: Final = 2
 
@@ -23,6 +23,8 @@ class Liveness:
         self._asked_ms: dict[str, int] = {}
         self._misses: dict[str, int] = {}
         self._resume_ms = 0
+        self._shards: Ownership | None = None
+        """What the addresses were taken from."""
 
     @property
     def failed(self) -> list[str]:
@@ -39,10 +41,13 @@ class Liveness:
         """Ask the node that is most overdue, if any."""
         if not shards.spread & 1 or now_ms < self._resume_ms:
             return
-        self._resume_ms = now_ms + PAUSE_MS
-        others = [shard for _, shard in shards.map.ranges(0) if shard.key != shards.map.own]
-        self._misses = {one: self._misses.get(one, 0) for shard in others for one in shard.servers}
-        self._asked_ms = {one: self._asked_ms.get(one, now_ms) for one in self._misses}
+        # The pause counts from when this step was due, so that a timer's jitter does not skip the next one.
+        self._resume_ms = max(self._resume_ms, now_ms - PAUSE_MS // 2) + PAUSE_MS
+        if shards is not self._shards:
+            self._shards = shards
+            others = [shard for _, shard in shards.map.ranges(0) if shard.key != shards.map.own]
+            self._misses = {one: self._misses.get(one, 0) for shard in others for one in shard.servers}
+            self._asked_ms = {one: self._asked_ms.get(one, now_ms) for one in self._misses}
         address = min(self._asked_ms, key=self._asked_ms.__getitem__, default=None)
         if address is not None and now_ms >= self._asked_ms[address] + QUIET_MS:
             self._asked_ms[address] = now_ms
