@@ -284,13 +284,13 @@ $(NATIVE_READY): $(TOOLS) hatch_build.py $(filter-out %.pyc %/__pycache__,$(call
 # benchmarks/README.md says what it needs. RELEASED=PYTHON adds columns for the compiled last release of that Python.
 bench: $(NATIVE_READY) $(VENV)/.with-bench
 	$(NATIVE)/bin/python benchmarks/page.py --plain $(BIN)/python $(if $(RELEASED),--release $(RELEASED))
-	$(NATIVE)/bin/python benchmarks/spreading.py
 	$(NATIVE)/bin/python benchmarks/page_cache.py --write
 	$(NATIVE)/bin/python benchmarks/documents.py
 	$(NATIVE)/bin/python benchmarks/text.py $(if $(PGVECTOR),--postgres $(PGVECTOR))
 	$(NATIVE)/bin/python benchmarks/text.py --million
 	$(NATIVE)/bin/python benchmarks/vectors.py $(if $(PGVECTOR),--postgres $(PGVECTOR))
 	$(NATIVE)/bin/python benchmarks/vectors.py --million
+	$(NATIVE)/bin/python benchmarks/spreading.py
 
 # Mixes of heavy readers for MINUTES (default 20), which must neither stall a node nor exhaust its memory. SEED=n repeats
 # a run, BUILD=native uses the compiled package, ONLY="JSON. KEYS" selects reads, and DIRECTORY keeps the loaded data.
