@@ -16,6 +16,7 @@ LETTERS = (
     "thé 5\u00a0km \ufb01le ΛΌΓΟΣ ёлка हिन्दी نَعَم ไทย CO₂ ½ soft\u00adware caf\udce9 wi\\-fi"
 )
 DROPPED = "IT A the für fur 的 \u2019 “ — 。 🍕 € ™ \u0301 \u200d"
+SPACES = "\u00a0", "\u202f", "\u3000"
 
 
 def find(fed, query, options=""):
@@ -49,10 +50,45 @@ def indexes(texts, options=""):
         ("x\u00a0th*", "x\u00a0the", "x the"),
         ("(학교에서 공부)=>{$slop: 1}", "학교에서 열심히 공부", "학교에서 아주 열심히 공부"),
         ('"학교에서 공부"=>{$slop: 1}', "학교에서 열심히 공부", "공부 학교에서"),
+        ("\u00a0th*", "\u00a0the", "the"),
+        ("e-mail\u00a0th*", "e-mail\u00a0the", "e-mail the"),
+        ("cat | @t:(\u3000)", "cat", "dog"),
+        ("cat | @t:(\u3000*)", "cat", "dog"),
+        ("paris\u00a0-\u00a0lyon", "Paris\u00a0-\u00a0Lyon", "Paris"),
+        ("東京\u3000-\u3000大阪", "東京\u3000-\u3000大阪", "東京"),
+        ("sale\u00a0-50", "sale\u00a0-50%", "sale"),
+        ("summer\u00a0'69", "summer\u00a0'69", "summer"),
+        ("hotel -new\u00a0york", "hotel", "hotel New\u00a0York"),
+        ("hotel ~new\u00a0york", "hotel", "New\u00a0York"),
+        ("OK\u2019ed=>{$inorder: true}", "OK\u2019ing", "ed OK"),
+        ('(x "학교에서" y)=>{$slop: 0}', "x 학교에서 y", "x 학교에서 z y"),
     ],
 )
 def test_both_tokenizers_find_the_same(query, found, other):
     assert [find(fed, query) for fed in indexes([found, other])] == [{b"0"}] * 2
+
+
+@pytest.mark.parametrize(
+    ("language", "one", "other"),
+    [
+        ("french", "d\u2019amis", "d\u2019amie"),
+        ("catalan", "novel·les", "novel·la"),
+        ("german", "E\u2011Buch", "E\u2011Bücher"),
+        ("greek", "24—ώρα", "24—ωρών"),
+    ],
+)
+@pytest.mark.parametrize("options", ["", "SLOP 0 INORDER"])
+def test_a_divided_word_finds_its_other_forms(language, one, other, options):
+    for fed in indexes([f"x {other} y"], f"LANGUAGE {language}"):
+        for query in one, "$w", f"x ({one} | z) y", f"({one})=>{{$slop: 1}}", f"{one} -z":
+            assert find(fed, query, f"PARAMS 2 w {one} {options}") == {b"0"}, query
+        fed.do(f"HSET later t {one}")
+        assert find(fed, "$w", f"PARAMS 2 w {other}") == {b"0", b"later"}
+
+
+def test_a_word_finds_a_form_that_differs_from_a_stop_word_only_by_accents():
+    both = indexes(["cote", "côté"], "LANGUAGE french STOPWORDS 1 côté")
+    assert [find(fed, "cotes") for fed in both] == [{b"0"}] * 2
 
 
 def pattern(rng, word):
@@ -83,10 +119,12 @@ def query_for(rng, text):
     ends = f"{pattern(rng, some[0])} {pattern(rng, some[-1])}"
     return rng.choice(
         [
-            *[(pattern(rng, some[0]), rng.choice(("", "VERBATIM")))] * 4,
+            *[(pattern(rng, some[0]), rng.choice(("", "VERBATIM", "INORDER")))] * 4,
             (f"@t:({ends})", "DIALECT 2"),
             (ends.replace(" ", " | "), ""),
             (ends, "SLOP 1"),
+            (" ".join(f"({one} | dog)" for one in some), "SLOP 0"),
+            ("-".join(some).replace("\u3000-", "\u3000 "), ""),
             ("$w", f"PARAMS 2 w {some[0]}{rng.choice(('', 's'))}"),
             (ends, "SLOP 1 INORDER"),
             (f'"{" ".join(some)}"', ""),
@@ -98,7 +136,7 @@ def query_for(rng, text):
 @pytest.mark.parametrize("seed", [0, *[pytest.param(n, marks=pytest.mark.long) for n in range(1, 6)]])
 def test_a_new_index_finds_what_an_old_one_does(seed):
     rng = random.Random(seed)
-    pieces = f"{LETTERS} {DROPPED}".split()
+    pieces = [*f"{LETTERS} {DROPPED}".split(), *SPACES]
     texts = [["".join(rng.choices(pieces, k=rng.randint(1, 3))) for _ in range(5)] for _ in range(20)]
     old, new = indexes(list(map(" ".join, texts)), "LANGUAGE german STOPWORDS 3 für 的 a" * (seed % 2))
     queries = [query_for(rng, rng.choice(texts)) for _ in range(400)]

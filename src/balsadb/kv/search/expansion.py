@@ -32,7 +32,7 @@ LISTED_MAX: Final = 65_536
 """Once a query's expansions have listed this many terms, further ones test each word that they meet."""
 _FIRST_LETTERS: Final = re.compile(rb"[\0-\x7f]*")
 _REWRITTEN_BYTES: Final = 2
-"""So much of a stem's end may differ from its words, as in "die" and "dying"."""
+"""So much of an English stem's end may differ from its words, as in "die" and "dying"."""
 _RANGE_BYTES: Final = 160
 _Kind: TypeAlias = Callable[[int], bytes]
 """Gives the prefix of a field's terms."""
@@ -92,8 +92,7 @@ class Expansion:
                 if is_english:
                     yield from (english_candidates(keys, stems) for keys in self._keys([field], prefixes))
                 else:
-                    self._stems = self._stems or stem_table(self._space, self._index)
-                    yield from self._stems.candidates(field, stems)
+                    yield from self._by_stems([field], stems, words_in)
 
         def passes(term: bytes) -> bool:
             folded = self._folded(term)
@@ -159,17 +158,22 @@ class Expansion:
         )
 
     def undivided_stemmed(self, word: bytes, language: bytes) -> Word:
-        """Return the condition for the other undivided words that begin like a word, and have its stem."""
+        """Return the condition for the other undivided words that have a word's stem."""
         schema = self._index.schema
         [stem] = stemmer(language, ASCII)(word)
         stems_of = stemmer(schema.language, ASCII)
         fields = [one for one in self.fields if NO_STEM not in schema.fields[one].flags]
-        prefix = word[: max(1, len(stem) - _REWRITTEN_BYTES)]
+        if schema.language in LIKE_ENGLISH:
+            prefix = word[: max(1, len(stem) - _REWRITTEN_BYTES)]
+            candidates = self._keys(fields, [prefix], undivided_in)
+        else:
+            prefix = b""
+            candidates = self._by_stems(fields, {stem}, undivided_in)
 
         def passes(term: bytes) -> bool:
-            return term[FIELD_BYTES:-1] != word and stem in stems_of(term[FIELD_BYTES:-1])
+            return term[FIELD_BYTES:-1] not in (word, b"") and stem in stems_of(term[FIELD_BYTES:-1])
 
-        listed = self._list(self._keys(fields, [prefix], undivided_in), passes)
+        listed = self._list(candidates, passes)
         if listed is None:
             return Word([_range(undivided_in(field) + prefix) for field in fields], passes)
         return Word(listed)
@@ -216,6 +220,12 @@ class Expansion:
                 for keys in self._index.vocabulary(kind(field) + prefix):
                     self._meter.add(1 + len(keys) // 8)
                     yield keys
+
+    def _by_stems(self, fields: list[int], stems: set[bytes], kind: _Kind) -> Iterator[list[bytes]]:
+        """Yield at least the terms that have any of some stems, in a language other than English."""
+        for field in fields:
+            self._stems = self._stems or stem_table(self._space, self._index)
+            yield from self._stems.candidates(kind(field), stems)
 
     def _accented(self, prefix: bytes) -> Iterator[list[bytes]]:
         """Yield at least the terms that have a prefix only once they are folded."""

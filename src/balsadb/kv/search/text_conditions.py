@@ -22,10 +22,19 @@ class Word(Terms):
 class Near(AllOf):
     """An intersection whose words have at most `slop` others between them, in all."""
 
-    def __init__(self, parts: list[Condition], slop: int, in_order: bool, weight: float = 1.0) -> None:
+    def __init__(
+        self,
+        parts: list[Condition],
+        slop: int,
+        in_order: bool,
+        weight: float = 1.0,
+        is_one_word: bool = False,
+    ) -> None:
         super().__init__(parts, weight)
         self.slop = slop
         self.in_order = in_order
+        self.is_one_word = is_one_word
+        """Whether its parts are those of one undivided word."""
         self.starts: list[list[Word]] = []
         """The alternatives for the first part of each undivided word."""
         self.counts_undivided = False
@@ -36,6 +45,11 @@ class Near(AllOf):
 
 class Parts(AllOf):
     """The words into which the tokenizer divides one word of a query."""
+
+    def __init__(self, parts: list[Condition], inflected: Word | None = None) -> None:
+        super().__init__(parts)
+        self.inflected = inflected or Word([])
+        """The other forms of the undivided word."""
 
 
 class Pattern(AnyOf):
@@ -106,7 +120,9 @@ def alternatives(condition: Condition, meter: WorkMeter, first_parts: bool = Fal
         elif isinstance(one, Pattern):
             firsts = [part.parts[0] if isinstance(part, Near) else part for part in one.parts]
             found += [word for part in firsts for word in alternatives(part, meter, True) or ()]
-        elif first_parts and isinstance(one, (Parts, Characters)):
+        elif first_parts and (
+            isinstance(one, (Parts, Characters)) or (isinstance(one, Near) and one.is_one_word)
+        ):
             left.append(one.pairs[0] if isinstance(one, Characters) else one.parts[0])
         elif isinstance(one, Symbol):
             return None

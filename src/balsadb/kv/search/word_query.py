@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from itertools import product
+from itertools import islice, product
 from typing import Final
 
 from balsadb.kv.protocol.errors import CommandFailed
@@ -35,19 +35,18 @@ SUFFIX: Final = re.compile(rb"\*(?=[\w\x80-\xff\\$])")
 OPTIONAL_WORDS_MAX: Final = 3
 """How many words of a phrase may be stop words or not, depending on their accents. Each doubles its cost."""
 
-_AFTER_OPERATOR: Final = re.compile(rb"(?<=[-~])")
-"""A negation ends at any space. Elsewhere, one beyond ASCII is part of an undivided word."""
+_WIDE_SPACE: Final = "\N{IDEOGRAPHIC SPACE}".encode()
+"""East Asian keyboards type it, so a negation begins and ends at it. Elsewhere it is part of a word."""
+_AFTER_NEGATION: Final = re.compile(rb"(?<=-)(?<![\w\x80-\xff]-)(?!%b)|(?<=%b-)(?!%b)" % ((_WIDE_SPACE,) * 3))
+_NEGATED_WORD: Final = Repetition(rb"\w+|(?!%b)[\x80-\xff][\x80-\xbf]*|\\[^\0]" % _WIDE_SPACE)
 _ATTRIBUTES: Final = re.compile(rb"[\s)]*=>\s*\{")
 _FUZZY: Final = re.compile(rb"%%{1,%d}" % DISTANCE_MAX)
 _MEANINGLESS: Final = rb"[\s,.!#&+/<>?^`\x00-\x1f\x7f]+|=(?!>)|AND(?=\s+[-@(~])"
 """Clients write AND, which Redis skips as a stop word."""
-_SPACES: Final = rb"\xc2[\x85\xa0]", rb"\xe2\x80[\x80-\x8a\xa8\xa9\xaf]|\xe2\x81\x9f|\xe3\x80\x80"
-"""The spaces beyond ASCII, of two and of three bytes."""
 _ASCII_PUNCTUATION: Final = Repetition(_MEANINGLESS + rb"|(?<=[\w\x80-\xff])['-](?=[\w\x80-\xff])|(?<=\w)'")
 _UNICODE_PUNCTUATION: Final = Repetition(
-    _MEANINGLESS + rb"|%b|%b|(?<=[\w\x80-\xff])(?<!%b)(?<!%b)(?:'|-(?=[\w\x80-\xff]))" % (_SPACES * 2)
+    _MEANINGLESS + rb"|(?<=[\w\x80-\xff])(?:'|(?<!%b)-(?=[\w\x80-\xff])|-(?=%b))" % (_WIDE_SPACE, _WIDE_SPACE)
 )
-_UNICODE_WORD: Final = Repetition(rb"\w+|(?!%b|%b)[\x80-\xff][\x80-\xbf]*|\\[^\0]" % _SPACES)
 _PROSE_ESCAPE: Final = re.compile(rb"""\\[ !"'(),:;?]|(?<=[^ ])\\[-.]""")
 """Escaped punctuation of sentences. That of `c\\+\\+`, `\\.net` and `\\-1` is part of their meaning."""
 _INNER_ESCAPES: Final = re.compile(rb"(?<=[\w\x80-\xff])(?:\\[-.:/@?=&#%+~]){1,3}(?=[\w\x80-\xff])")
@@ -84,6 +83,8 @@ class WordParser:
         self._quotes_may_group = options.dialect == 1 and not self._is_ascii
         self._stop_words = index.tokenizer.stop_words(options.stop_words)
         self._listed = options.stop_words
+        self._unlisted = self._stop_words.difference(self._listed)
+        """Other spellings of the listed stop words. They are indexed only as undivided words."""
         self._expansion = Expansion(space, index)
 
     def skip_punctuation(self) -> None:
@@ -101,7 +102,7 @@ class WordParser:
         is_parameter = scanner.sees(PARAMETER)
         is_fuzzy = marks.startswith(b"%")
         text = scanner.value(
-            WORD if self._is_ascii or marks or not scanner.sees(_AFTER_OPERATOR) else _UNICODE_WORD
+            WORD if self._is_ascii or marks or not scanner.sees(_AFTER_NEGATION) else _NEGATED_WORD
         )
         if is_fuzzy:
             scanner.expect(marks)
@@ -134,7 +135,12 @@ class WordParser:
             meter = self._scanner.meter
             if start := alternatives(one, meter, True) or alternatives(literal(one) or one, meter, True):
                 starts.append(start)
-        return self._starting(Near(words, slop, in_order, weight), starts)
+        near = self._starting(Near(words, slop, in_order, weight, is_one_word=len(parts) == 1), starts)
+        inflected = [part.inflected for part in parts if isinstance(part, Parts) and part.inflected.ranges]
+        if len(starts) == 1 and inflected:  # one undivided word meets any limit
+            near.starts = [inflected]
+            near.counts_undivided = True
+        return near
 
     def _starting(self, near: Near, starts: list[list[Word]]) -> Near:
         near.starts = starts
@@ -159,21 +165,31 @@ class WordParser:
             return condition
         if isinstance(condition, Near) and (condition.slop, condition.in_order) == (slop, in_order):
             return condition
-        near = self.near(condition.parts, slop, in_order, condition.weight)
-        return self._starting(near, condition.starts or near.starts) if isinstance(condition, Near) else near
+        parts: list[Condition] = [condition] if isinstance(condition, Parts) else condition.parts
+        near = self.near(parts, slop, in_order, condition.weight)
+        if isinstance(condition, Near):
+            self._starting(near, condition.starts or near.starts)
+            near.counts_undivided |= condition.counts_undivided
+            near.is_one_word = condition.is_one_word
+        return near
 
     def _unmarked(self, text: bytes, units: list[list[bytes]]) -> Condition | None:
-        parts = [self._whole(unit) for unit in units]
-        if (
-            parts
-            and isinstance(last := parts[-1], Word)
-            and not (text.isascii() or self._paired(units[-1][0]))
-        ):
-            parts[-1] = last if units == [[normal_word(text)]] else self._with_stems(text, last)
-        readings = [_all_of(parts)]
+        parts = [part for unit in units if (part := self._whole(unit))]
+        divided = _all_of(parts)
+        if parts and not (text.isascii() or self._paired(units[-1][0]) or units == [[normal_word(text)]]):
+            divided = self._with_inflected(parts, self._inflected(text))
+        elif parts and self._unlisted:
+            divided = self._with_inflected(parts, self._among_unlisted(self._inflected(text)))
+        readings = [divided]
         if words := self._without_escapes(text):
-            readings += self._phrases(words) if len(words) > 1 else [self._whole(words)]
+            readings += self._phrases(words, is_one_word=True) if len(words) > 1 else [self._whole(words)]
         return self._with_symbols(text, _any_of(readings))
+
+    def _with_inflected(self, parts: list[Condition], inflected: Word) -> Condition | None:
+        """Let another form of an undivided word stand for its last part."""
+        if isinstance(last := parts[-1], Word):
+            last = self._expansion.either(last, inflected)
+        return Parts([*parts[:-1], last], inflected) if len(parts) > 1 else last
 
     def _grouped(self, text: bytes) -> Condition | None:
         """Return the intersection of some words, of whose marks only `*` counts."""
@@ -301,12 +317,19 @@ class WordParser:
         return undivided if divided is None else Pattern([divided, undivided])
 
     def _with_stems(self, text: bytes, word: Word) -> Word:
-        """Add the forms of an undivided word, whose stem may end elsewhere than that of its last part."""
+        return self._expansion.either(word, self._inflected(text))
+
+    def _inflected(self, text: bytes) -> Word:
+        """Return the other forms of an undivided word. Its stem may end elsewhere than its last part's."""
         if self._is_ascii or self._language is None:
-            return word
-        return self._expansion.either(
-            word, self._expansion.undivided_stemmed(normal_word(text), self._language)
-        )
+            return Word([])
+        return self._expansion.undivided_stemmed(normal_word(text), self._language)
+
+    def _among_unlisted(self, word: Word) -> Word:
+        def passes(term: bytes) -> bool:
+            return term[FIELD_BYTES:-1] in self._unlisted and (not word.check or word.check(term))
+
+        return Word(word.ranges, passes)
 
     def _undivided(self, text: bytes) -> Word | None:
         """Return the condition for a word whose parts are all dropped; None for a listed stop word."""
@@ -331,7 +354,10 @@ class WordParser:
 
     def _quoted(self, text: bytes) -> Condition:
         if text:
-            readings = [*self._phrases(self._words(text)), *self._phrases(self._without_escapes(text))]
+            written = (one for one in self._written(text) if normal_word(one) not in self._listed)
+            is_one_word = not self._is_ascii and len(list(islice(written, 2))) == 1
+            readings = self._phrases(self._words(text), is_one_word)
+            readings += self._phrases(self._without_escapes(text), is_one_word)
             if not (self._is_ascii or text.isascii()):
                 self._note_starts(text, readings)
             found = self._with_symbols(text, _any_of(readings))
@@ -356,7 +382,7 @@ class WordParser:
         """Return a word of a phrase. A single character is the last of its run, or the first of a pair."""
         return self._expansion.prefixed(word) if self._paired(word) == 1 else self._expansion.exact(word)
 
-    def _phrases(self, words: list[bytes]) -> list[Condition]:
+    def _phrases(self, words: list[bytes], is_one_word: bool) -> list[Condition]:
         """Return the readings of a phrase. A document keeps "à" but drops "a", and each finds the other."""
         expansion = self._expansion
         kept = [at for at, word in enumerate(words) if word not in self._stop_words]
@@ -380,7 +406,9 @@ class WordParser:
             else:
                 choices.append((self._in_phrase(word),))
         phrases: list[list[Condition]] = [[one for one in chosen if one] for chosen in product(*choices)]
-        return [Near(parts, 0, True) if len(parts) > 1 else parts[0] for parts in phrases]
+        return [
+            Near(parts, 0, True, is_one_word=is_one_word) if len(parts) > 1 else parts[0] for parts in phrases
+        ]
 
 
 def _all_of(parts: Sequence[Condition | None]) -> Condition | None:

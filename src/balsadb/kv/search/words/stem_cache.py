@@ -6,8 +6,9 @@ from collections.abc import Iterator
 
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.schema import NO_STEM, TEXT
-from balsadb.kv.search.terms import words_in
+from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, is_word, undivided_in, words_in
 from balsadb.kv.search.words.stems import StemTable, stemmer
+from balsadb.kv.search.words.tokenizers import ASCII
 from balsadb.kv.state.keyspace import Keyspace
 
 
@@ -15,10 +16,13 @@ def stem_table(space: Keyspace, index: Index) -> StemTable:
     """Return a table with at least the stemmed words of an index. The first call reads its vocabulary."""
     table = _shared_table(space, index)
     stems_of = stemmer(index.schema.language, index.tokenizer)
+    undivided_stems_of = stemmer(index.schema.language, ASCII)
 
     def add(key: bytes) -> None:
+        if key[FIELD_BYTES:] == WORD_END:  # it marks positions, and is no word
+            return
         size = table.size
-        table.add(key, stems_of)
+        table.add(key, stems_of if is_word(key) else undivided_stems_of)
         space.meter.reserve(table.size - size)
         space.meter.add(1 + len(key) // 32)
 
@@ -39,8 +43,9 @@ def stem_table(space: Keyspace, index: Index) -> StemTable:
 def _stemmed_keys(index: Index) -> Iterator[bytes]:
     for number, field in enumerate(index.schema.fields):
         if field.type == TEXT and NO_STEM not in field.flags:
-            for keys in index.vocabulary(words_in(number)):
-                yield from keys
+            for prefix in words_in(number), undivided_in(number):
+                for keys in index.vocabulary(prefix):
+                    yield from keys
 
 
 def _shared_table(space: Keyspace, index: Index) -> StemTable:

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 from zlib import crc32
 
 from balsadb.kv.search.schema import CHINESE, ENGLISH
-from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, field_of, is_word, words_in
+from balsadb.kv.search.terms import FIELD_BYTES, WORD_END
 from balsadb.kv.search.words.tokenizers import Tokenizer, term_of
 from balsadb.kv.state.keyspace import Keyspace
 
@@ -107,23 +107,22 @@ class StemTable:
         """Add the word of a vocabulary key."""
         ended = term_of(key)[FIELD_BYTES:]
         for stem in stems_of(ended[:-1]):
-            bucket = _bucket(field_of(key), stem)
+            bucket = _bucket(key[:FIELD_BYTES], stem)
             words = self._buckets.get(bucket, WORD_END)
             if WORD_END + ended not in words:
                 self._buckets[bucket] = words + ended
                 self._word_bytes += len(ended)
                 self.entries += 1
 
-    def candidates(self, field: int, stems: set[bytes]) -> Iterator[list[bytes]]:
-        """Yield the terms of a field that have any of some stems, among a few others."""
-        prefix = words_in(field)
+    def candidates(self, prefix: bytes, stems: set[bytes]) -> Iterator[list[bytes]]:
+        """Yield the terms with a field's prefix that have any of some stems, among a few others."""
         for stem in sorted(stems):
-            words = self._buckets.get(_bucket(field, stem), WORD_END).split(WORD_END)
+            words = self._buckets.get(_bucket(prefix, stem), WORD_END).split(WORD_END)
             yield [prefix + word + WORD_END for word in words[1:-1]]
 
 
-def _bucket(field: int, stem: bytes) -> int:
-    return field * BUCKETS + crc32(stem) % BUCKETS
+def _bucket(prefix: bytes, stem: bytes) -> int:
+    return int.from_bytes(prefix) * BUCKETS + crc32(stem) % BUCKETS
 
 
 def note_word(space: Keyspace, index_id: int, key: bytes) -> None:
@@ -131,7 +130,7 @@ def note_word(space: Keyspace, index_id: int, key: bytes) -> None:
     shared = space.state.search_cache
     shared.last_new_word = shared.views_opened
     table: StemTable | None = shared.stems.get((space.generation, index_id))
-    if table is not None and is_word(key):
+    if table is not None:
         table.new_keys.append(key)
         table.new_bytes += _OBJECT_BYTES + len(key)
         if table.new_bytes > NEW_BYTES_MAX:

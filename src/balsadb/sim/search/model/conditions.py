@@ -27,6 +27,10 @@ class Condition:
         """Like `positions`, where a divided word stands for its first part."""
         return self.positions(document)
 
+    def is_inflected_in(self, document: Document) -> bool:
+        """Tell whether this is a divided word of which a document has another undivided form."""
+        return False
+
 
 @dataclass
 class Filter(Condition):
@@ -134,6 +138,7 @@ class Intersection(Condition):
     """If it stands for adjacent characters that are indexed in pairs, those."""
     undivided: list[Condition] | None = None
     """Its parts before they were divided, if the limit may also be counted in undivided words."""
+    is_one_word: bool = False
 
     def score(self, document: Document) -> float | None:
         """Return the weighted sum of the parts' scores."""
@@ -147,8 +152,9 @@ class Intersection(Condition):
         return self.parts[0].positions(document) if len(self.parts) == 1 else None
 
     def starts(self, document: Document) -> list[int] | None:
-        """Return the starts of a weighted word, or the positions of the first pair."""
-        return (self.pairs or self.parts)[0].starts(document) if len(self.parts) == 1 else None
+        """Return the starts of a weighted or divided word, or the positions of the first pair."""
+        is_word = self.is_one_word or len(self.parts) == 1
+        return (self.pairs or self.parts)[0].starts(document) if is_word else None
 
     def _is_near(self, document: Document) -> bool:
         """Try every choice of one position for each word."""
@@ -164,6 +170,8 @@ class Intersection(Condition):
     def _is_near_undivided(self, document: Document) -> bool:
         counted = [at for at in range(len(document.words) + 1) if at not in document.continued]
         placed = [part for part in self.undivided or () if part.starts(document) is not None]
+        if len(placed) < 2:
+            return any(part.is_inflected_in(document) for part in placed)
 
         def places(part: Condition, within: Document) -> list[int]:
             return [counted.index(at) for at in part.starts(within) or () if at in counted]
@@ -172,7 +180,7 @@ class Intersection(Condition):
         partless.words = []
         partless.undivided = [one for one in document.undivided if one[2] in document.partless]
         shared = [at for part in placed[:-1] for at in places(part, partless)]
-        return len(placed) > 1 and self._fit([places(part, document) for part in placed], len(placed), shared)
+        return self._fit([places(part, document) for part in placed], len(placed), shared)
 
     def _fit(self, words: list[list[int]], taken: int, shared: list[int]) -> bool:
         spans = {(at, at) for at in words[0]}

@@ -20,6 +20,10 @@ class _Pieces(Intersection):
     def starts(self, document: Document) -> list[int] | None:
         return self.parts[0].starts(document)
 
+    def is_inflected_in(self, document: Document) -> bool:
+        last = self.parts[-1]
+        return isinstance(last, Word) and any(last.undivided_test(*one[1:]) for one in document.undivided)
+
 
 class WordQuery:
     """Makes the conditions for the words of one query."""
@@ -42,7 +46,11 @@ class WordQuery:
             return kept[0] if kept else None
         slop = int(self._options[b"SLOP"][0]) if b"SLOP" in self._options else inf
         return Intersection(
-            kept, slop, b"INORDER" in self._options, undivided=needed if self._is_unicode else None
+            kept,
+            slop,
+            b"INORDER" in self._options,
+            undivided=needed if self._is_unicode else None,
+            is_one_word=len(needed) == 1,
         )
 
     def parse(self, text: str, fields: list[str]) -> Condition | None:
@@ -55,11 +63,16 @@ class WordQuery:
         pieces = split(text, self._is_unicode)
         if text == text.strip("*%"):
             forms = [self._stemmed(piece, fields) for piece in pieces]
-            if isinstance(last := forms[-1], Word) and pieces != [lower(text)] and not is_paired(text[-1]):
+            kept = [one for one in forms if one]
+            if (
+                kept
+                and isinstance(last := kept[-1], Word)
+                and pieces != [lower(text)]
+                and not is_paired(text[-1])
+            ):
                 last.undivided_test = lambda field, word: (
                     field in fields and self._is_inflected(field, word, lower(text))
                 )
-            kept = [one for one in forms if one]
             return _Pieces(kept) if kept else self._dispensable(lower(text), fields)
         [part] = map(self._fold, pieces)
         written = lower(text.strip("*%"))
@@ -85,7 +98,7 @@ class WordQuery:
             return False
         language = self._corpus.schema.language
         [stem] = stems(written, self._options.get(b"LANGUAGE", [language])[0], False)
-        beginning = written.encode()[: max(1, len(stem.encode()) - 2)]
+        beginning = written.encode()[: max(1, len(stem.encode()) - 2)] if language == b"english" else b""
         return word.encode().startswith(beginning) and stem in stems(word, language, False)
 
     def _dispensable(self, written: str, fields: list[str]) -> Word | None:
@@ -131,7 +144,8 @@ class WordQuery:
         ]
         if len(parts) < 2:
             return parts[0] if parts else NOTHING
-        return Intersection(parts, 0, True)
+        written = [one for one in tokenize(text, False) if one.encode() not in stop_words]
+        return Intersection(parts, 0, True, is_one_word=len(written) == 1)
 
     def _literal(self, part: str, fields: list[str], compare: Callable[[str, str], bool]) -> Word:
         return self._word(fields, lambda _, word: compare(self._fold(word), self._fold(part)))
