@@ -106,6 +106,36 @@ def test_a_part_of_a_spread_database_starts_from_a_backup_with_todays_users(tmp_
         assert "db0" not in answer(half.servers[0], command=("INFO", "keyspace"))
 
 
+@pytest.mark.extra
+@pytest.mark.parametrize("action", ["split", "spread"])
+def test_a_shard_that_has_started_again_obeys_maxmemory_and_its_policy(tmp_path, action):
+    with LocalCluster(1) as home:
+        contact = "--servers", home.servers[0]
+        shard = home.start_shard("lost", 1)
+        shard.wait_ready()
+        succeed("shard", action, "lost", "--database", 1, "--force", *contact)
+        limited = [shard] if action == "split" else [shard, home]
+
+        def configure(limit: str, policy: str) -> str:
+            for one in limited:
+                with connect(one.servers[0]) as client:
+                    client.config_set("maxmemory", limit, "maxmemory-policy", policy)
+            return balsadb("shard", "limit", "--database", 1, *contact).stdout
+
+        before = configure("8mb", "allkeys-lru")
+        succeed("backup", tmp_path / "backup", *contact)
+        lose(shard, tmp_path)
+        abandon(home, "lost", "--from", tmp_path / "backup")
+        shard.start()
+        shard.wait_ready()
+        wait_until(
+            lambda: balsadb("shard", "limit", "--database", 1, *contact).stdout == before,
+            60,
+            "the old limits",
+        )
+        assert "no limit, and the policy noeviction" in configure("0", "noeviction")
+
+
 @pytest.mark.long
 def test_a_partial_backup_keeps_its_limit_if_no_other_part_of_the_database_answers(tmp_path):
     with LocalCluster(1) as home:

@@ -12,16 +12,15 @@ from typing import Final
 
 from balsadb.cli.backup.text import show_time
 from balsadb.cli.shard.family import Found, ask_all, find_shards
+from balsadb.cli.shard.first_settings import choose_settings
 from balsadb.cli.shard.shares import find_parts
 from balsadb.cli.signals import stopped_like_ctrl_c
 from balsadb.client.protocol.encoding import Word
 from balsadb.client.tools.contact import Contact, MissingFlags
 from balsadb.errors import BalsaError, ClientError, CommandError, UsageError
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
-from balsadb.kv.protocol.hash_slots import SLOTS
-from balsadb.kv.protocol.shard_map import HOME
+from balsadb.kv.protocol.shard_map import HOME, decode_map
 from balsadb.kv.state.cluster_settings import ClusterSettings
-from balsadb.kv.state.memory_limits import LIMIT, POLICY, of_database
 from balsadb.kv.store.databases import Databases
 from balsadb.kv.store.metadata import StateMetadata, decode_metadata
 from balsadb.kv.store.pages import SEARCH_INDEX
@@ -63,11 +62,13 @@ def abandon(
         )
     with stopped_like_ctrl_c(), writing_first_state(OsFiles(), directory, source) as state:
         _find_lost(find_shards(contact, ASK_SECONDS), name)  # copying the backup may have taken long
-        limits = _limits_of_partial_backup(lost, source) | _limits_of_siblings(contact, lost, source)
+        parts = {number: find_parts(contact, number, ASK_SECONDS) for number in lost.slots}
         first = _log_at_home(shards[0], lost, source, seconds)
         say(f"The old data of {name} is given up. If this command fails now, run it again without --confirm.")
         time.sleep(NOTICE_SECONDS)
-        state.publish(first, limits)
+        saved = None if source is None else source.summary.info
+        settings = choose_settings(decode_map(first.shards), ClusterSettings(first.settings), saved, parts)
+        state.publish(first, settings)
     _await_start(contact, name, directory, seconds)
     say(f"Check its memory limit and policy: balsadb shard limit --database {lost.databases[0]}")
 
@@ -154,34 +155,6 @@ def _report(lost: Found, source: Source | None, token: str) -> None:
         "they serve their old data, which is a split brain. To confirm that they are gone, run:"
     )
     say(f"    {shlex.join(['balsadb', *sys.argv[1:], '--confirm', token])}")
-
-
-def _limits_of_partial_backup(lost: Found, source: Source | None) -> dict[bytes, bytes]:
-    """Keep the limit of each spread database of which the backup lacks a shard.
-
-    That limit is the sum of only some shares. The sweep would divide it among all slots, and evict keys.
-    """
-    if source is None:
-        return {}
-    info = source.summary.info
-    pools = ClusterSettings(info.settings).memory.pool_of
-    return {
-        of_database(LIMIT, number): b"%d" % (pools[number].limit * SLOTS // len(slots))
-        for number, slots in lost.slots.items()
-        if any(number in part.databases for part in info.missing)
-    }
-
-
-def _limits_of_siblings(contact: Contact, lost: Found, source: Source | None) -> dict[bytes, bytes]:
-    """Return a limit and a policy for each spread database, like those of its other shards."""
-    values = {}
-    for number, slots in lost.slots.items():
-        stored = len(slots) if source is None else SLOTS  # the sweep of a backup lowers the limit at its end
-        for part in find_parts(contact, number, ASK_SECONDS):
-            if part.share is not None:
-                values[of_database(LIMIT, number)] = b"%d" % (part.share.limit * stored // len(part.slots))
-                values[of_database(POLICY, number)] = part.share.policy.encode()
-    return values
 
 
 def _log_at_home(home: Found, lost: Found, source: Source | None, seconds: float) -> StateMetadata:

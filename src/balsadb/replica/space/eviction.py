@@ -191,6 +191,8 @@ class Evictor:
 
     def _worst_pool(self, memory: MemoryLimits) -> Pool | None:
         """Return the pool that is the furthest over its limit and has keys to evict, if there is one."""
+        if not self._machine.state.shards.map.is_swept:
+            return None  # a new shard is about to drop the databases of other shards, which still count
         databases = self._machine.databases
         worst: Pool | None = None
         for pool in memory.pools:

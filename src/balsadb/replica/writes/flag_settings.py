@@ -22,8 +22,10 @@ def due_settings(machine: StateMachine, options: ReplicaOptions) -> list[bytes]:
     checksum = b"%d" % (1 + crc32(b" ".join(_words(flags))))
     if not flags or machine.state.settings.shown[FLAGS_APPLIED] == checksum:
         return []
+    shards = machine.state.shards.map
+    if shards.sweeps and shards.itself.log_start != shards.itself.born:
+        return []  # an abandoned shard needs room for a whole backup until its sweep ends
     if options.shares_limits:
-        shards = machine.state.shards.map
         if shards.sweeps or shards.fence is not None:  # the end of a sweep divides the limit that it finds
             return []
         flags = _own_share(machine, flags)

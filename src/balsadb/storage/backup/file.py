@@ -338,7 +338,8 @@ class BackupReader:
                 f"its records have version {info.state_version}, and this program knows {RECORDS_VERSION}"
             )
             raise DataError(self._path, _HEADER.size, problem, "Use the version of BalsaDB that wrote it")
-        if not are_valid(info.settings) or info.events & ~KNOWN_CLASSES:
+        settings = [info.settings, *[part.settings or () for part in info.shards]]
+        if not all(map(are_valid, settings)) or info.events & ~KNOWN_CLASSES:
             raise self._damage(_HEADER.size, "its settings make no sense")
         return info
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os.path
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import NamedTuple
 
@@ -61,12 +61,12 @@ class FirstState:
             if not has_records(self._path, checksum):
                 raise StorageError(f"{directory}: what was written is not what is there; check the disk")
 
-    def publish(self, first: StateMetadata, settings: Mapping[bytes, bytes]) -> None:
-        """Complete the state with what home has logged and some settings, and hand it to the node."""
+    def publish(self, first: StateMetadata, settings: ClusterSettings) -> None:
+        """Complete the state with what home has logged and its settings, and hand it to the node."""
         directory = self._directory
         if self._backup is not None:
             first = with_data(first, self._backup)
-        first = replace(first, settings=ClusterSettings(first.settings).updated(settings).changed)
+        first = replace(first, settings=settings.changed)
         with closing(StateStore(self._path)) as store:
             batch = store.batch()
             batch.metadata(encode_metadata(first))

@@ -25,6 +25,8 @@ class PartInfo(msgspec.Struct, frozen=True):
     index: Index
     """The last entry of this shard's log that the backup includes."""
     databases: tuple[int, ...]
+    settings: tuple[tuple[bytes, bytes], ...] | None = None
+    """The shard's own, for `balsadb shard abandon`. None in a backup of release 0.5.0."""
 
 
 class MissingShard(msgspec.Struct, frozen=True):
@@ -99,4 +101,5 @@ class Part:
     def info(self) -> PartInfo:
         """The entry for a backup's header."""
         cluster_id = decode_configuration(self.metadata.configuration).cluster_id
-        return PartInfo(self.shard.name, cluster_id, self.metadata.index, self.owned)
+        settings = self.settings.with_disks(False).changed
+        return PartInfo(self.shard.name, cluster_id, self.metadata.index, self.owned, settings)
