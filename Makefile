@@ -242,9 +242,11 @@ outages: PAGE = docs/outages.md
 outages: $(TOOLS)
 	PYTHONPATH=tests unshare -rm $(BIN)/python -m outages $(NAMES) $(if $(PAGE),--page $(PAGE))
 
-# An hour of real programs with a fault every minute; nothing may grow. MINUTES=10 for less. Plots are in build/soak/.
-soak: $(TOOLS)
-	PYTHONPATH=tests $(BIN)/python -m soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
+# Looks for leaks in the compiled package, then runs real programs on it for an hour, with a fault every minute.
+# MINUTES=10 runs for less, and ONLY=leaks or ONLY=faults runs one phase. The reports and plots are in build/soak/.
+soak: $(NATIVE_READY)
+	PYTHONPATH=tests $(NATIVE)/bin/python -m soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
+		$(if $(ONLY),--only $(ONLY))
 
 # The documentation as a site in site/built/, with search; `zensical serve` in site/ shows a live preview.
 site: $(TOOLS)

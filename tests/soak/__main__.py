@@ -1,4 +1,4 @@
-"""PYTHONPATH=tests python -m soak [--minutes 60] [--seed N] [--out DIR]
+"""PYTHONPATH=tests python -m soak [--minutes 60] [--seed N] [--out DIR] [--only leaks|faults]
 
 The status is 1 if there is a finding.
 """
@@ -14,9 +14,18 @@ import sys
 from pathlib import Path
 
 from balsadb.version import is_compiled
+from soak.leaks.phase import LeakPhase
 from soak.run import Soak
 
-RESULTS = ("report.txt", "faults.txt", "samples.jsonl", "processes.svg", "files.svg", "latency.svg")
+RESULTS = (
+    "leaks.txt",
+    "report.txt",
+    "faults.txt",
+    "samples.jsonl",
+    "processes.svg",
+    "files.svg",
+    "latency.svg",
+)
 
 
 def positive(text: str) -> float:
@@ -26,17 +35,17 @@ def positive(text: str) -> float:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser("python -m soak", description="Run programs on a cluster with faults.")
-    parser.add_argument("--minutes", type=positive, default=60, help="length of the run [%(default)s]")
+    parser = argparse.ArgumentParser("python -m soak", description="Look for leaks, then run with faults.")
+    parser.add_argument("--minutes", type=positive, default=60, help="of the phase with faults [%(default)s]")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="of the faults [random]")
     parser.add_argument("--out", type=Path, default=Path("build/soak"), help="for the results [%(default)s]")
     parser.add_argument("--fault-seconds", type=positive, default=60, help="between faults [%(default)s]")
+    parser.add_argument("--only", choices=("leaks", "faults"), help="run one phase [both]")
     options = parser.parse_args()
-    if is_compiled():
-        parser.error("the limits of a compiled package can't be scaled down")
     out = options.out.resolve()
-    if (out / "samples.jsonl").exists():  # an earlier run
-        shutil.rmtree(out / "logs", ignore_errors=True)
+    if (out / "samples.jsonl").exists() or (out / "leaks.txt").exists():  # an earlier run
+        for name in ("logs", "leak-logs"):
+            shutil.rmtree(out / name, ignore_errors=True)
         for name in RESULTS:
             (out / name).unlink(missing_ok=True)
     elif out.exists() and any(out.iterdir()):
@@ -44,10 +53,16 @@ def main() -> None:
     out.mkdir(parents=True, exist_ok=True)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # each start of a node would compile all modules
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    print(f"seed {options.seed}; the results go to {out}", flush=True)
-    soak = Soak(60 * options.minutes, options.fault_seconds, options.seed, out)
-    print(f"\n{soak.run()}")
-    sys.exit(bool(soak.findings))
+    package = "compiled" if is_compiled() else "plain"
+    print(f"seed {options.seed}, {package} package; the results go to {out}", flush=True)
+    phases = {
+        "leaks": LeakPhase(out),
+        "faults": Soak(60 * options.minutes, options.fault_seconds, options.seed, out),
+    }
+    for name in [options.only] if options.only else phases:
+        print(f"\n{phases[name].run()}\n", flush=True)
+    if failed := [name for name, phase in phases.items() if phase.findings]:
+        sys.exit(f"These phases have findings: {', '.join(failed)}")
 
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.link_proxy import Links, cluster_behind_proxies
 from local_proxy import LocalProxy, local_proxy
-from soak import process
+from soak.launch import NODE, python_with
 from spreads import spread_over
 
 STEADY, LAGGING, MORTAL = 1, 2, 3
@@ -95,12 +95,12 @@ def deployed(scratch: Path, logs: Path) -> Iterator[Deployment]:
     """Start the cluster and the proxy. In the end their logs are copied to `logs`."""
     for name in ("heaps", "backups"):
         (scratch / name).mkdir()
-    python = [sys.executable, "-P", process.__file__, os.fspath(scratch / "heaps")]
+    python = python_with("soak.process", scratch / "heaps")
     options = {
         "directory": scratch,
         "host": _own_host(),
         "settings": {**SETTINGS, "backup-dir": os.fspath(scratch / "backups")},
-        "command": [*python, "-m", process.NODE],
+        "command": [*python, "-m", NODE],
     }
     with contextlib.ExitStack() as stack:
         cluster, links = stack.enter_context(cluster_behind_proxies(3, **options))

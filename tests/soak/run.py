@@ -1,4 +1,4 @@
-"""One soak test, from the start of the cluster to its findings."""
+"""The phase with faults, from the start of the cluster to its findings."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ SAMPLE_SECONDS = 3.0
 
 @dataclass
 class Soak:
-    """Runs for `seconds`, and writes its results to the empty directory `out`."""
+    """Runs for `seconds`, and writes its results to the directory `out`."""
 
     seconds: float
     fault_seconds: float

@@ -14,12 +14,12 @@ from installed import require_package
 
 
 @pytest.mark.long
-@pytest.mark.patches
 @pytest.mark.timeout(600)
 def test_a_short_run_checks_every_load_and_finds_nothing(tmp_path):
     for package in ("celery", "rq", "psutil", "matplotlib"):
         require_package(package)
     flags = ["--minutes", "0.25", "--fault-seconds", "5", "--seed", "3", "--out", os.fspath(tmp_path)]
+    flags += ["--only", "faults"]
     environment = {**os.environ, "PYTHONPATH": os.fspath(Path(__file__).parents[1])}
     run = subprocess.run(
         [sys.executable, "-m", "soak", *flags], env=environment, capture_output=True, text=True

@@ -1,0 +1,1 @@
+"""The phase without faults, which counts the memory that each command and each connection leaves behind."""
