@@ -6,8 +6,10 @@ import os
 import time
 from functools import partial
 from pathlib import Path
+from threading import Thread
 
 from celery import Celery
+from celery.concurrency.thread import TaskPool
 
 import balsadb.redis.celery  # noqa: F401
 from balsadb.client import ClerkOptions
@@ -15,6 +17,10 @@ from balsadb.redis import sockets
 
 sockets.ClerkOptions = partial(ClerkOptions, discover=False, prefer_leader=False, session_ttl=1.0)
 DIRECTORY = Path(os.environ["TASKS_DIRECTORY"])
+
+if os.environ.get("TASKS_GREEN"):  # remote control gets a loop of its own, as with gevent
+    TaskPool.is_green = True
+    TaskPool.spawn_n = lambda _, target, *args: Thread(target=target, args=args, daemon=True).start()
 
 app = Celery(broker=os.environ["TASKS_URL"], backend=os.environ["TASKS_URL"])
 app.conf.broker_transport_options = {"socket_timeout": 1}

@@ -274,6 +274,36 @@ def test_delayed_parts_send_one_body_but_a_chord_may_run_again(network, direct, 
 # ---------------------------------------------------------------------- workers
 
 
+def take_as_worker(connection, name, count):
+    from balsadb.redis.kombu_timeouts import Waiting, setting, waiting
+
+    for number in range(count):
+        connection.Producer().publish(number, name)
+    with setting(waiting, Waiting()):
+        return [connection.default_channel.basic_get(name) for _ in range(count)]
+
+
+@pytest.mark.parametrize(("count", "seconds"), [(30, 0.5), (3, OUTAGE), (30, OUTAGE)])
+def test_tasks_settle_their_own_messages_in_an_outage_as_with_gevent(node, direct, name, count, seconds):
+    with connect(node.servers[0]) as connection, ThreadPoolExecutor(count) as pool:
+        messages = take_as_worker(connection, name, count)
+        with frozen(node):
+            calls = [pool.submit((one.ack, one.reject, one.requeue)[one.payload % 3]) for one in messages]
+            time.sleep(seconds)
+        for call in calls:
+            call.result()
+        assert not any(direct.hmget("unacked", [one.delivery_tag for one in messages]))
+    assert direct.llen(name) == count // 3
+
+
+def test_a_requeue_that_loses_its_reply_and_its_session_happens_once(network, direct, name):
+    with connect(network.address) as connection:
+        (message,) = take_as_worker(connection, name, 1)
+        with network.failing_at(b"sha1hex"):
+            message.requeue()
+    assert direct.llen(name) == 1
+
+
 class Shop:
     """A worker behind a `Network`, and an application that bypasses it."""
 
@@ -285,9 +315,8 @@ class Shop:
         (directory / "runs").touch()
         variables = {"TASKS_URL": f"balsadb://{self.network.address}", "TASKS_DIRECTORY": str(directory)}
         command = f"-m celery -A outage_tasks worker -c 5 -P {pool} --without-mingle".split()
-        self.worker = subprocess.Popen(
-            [sys.executable, *command], cwd=Path(__file__).parent, env=os.environ | variables, process_group=0
-        )
+        self.start = partial(subprocess.Popen, cwd=Path(__file__).parent, env=os.environ | variables)
+        self.worker = self.start([sys.executable, *command], process_group=0)
 
     def close(self):
         with suppress(ProcessLookupError):
@@ -295,6 +324,11 @@ class Shop:
         self.worker.wait()
         self.cleanup.close()
         self.network.listener.close()
+
+    def answers_ping(self):
+        """Ask from another process, since kombu's global pool would keep a connection to the cluster."""
+        command = ["-m", "celery", "-A", "outage_tasks", "inspect", "ping"]
+        return self.start([sys.executable, *command]).wait() == 0
 
     def runs(self, name):
         return (self.directory / "runs").read_text().splitlines().count(name)
@@ -385,3 +419,12 @@ def test_a_worker_that_waits_for_its_cluster_can_be_stopped(tmp_path, node):
             time.sleep(OUTAGE)
             shop.worker.terminate()
             shop.worker.wait(60)
+
+
+def test_a_green_worker_answers_remote_control_after_an_outage(tmp_path, node, monkeypatch):
+    monkeypatch.setenv("TASKS_GREEN", "1")
+    with LocalCluster(nodes=1) as own, closing(Shop(own, tmp_path, "threads")) as shop:
+        wait_until(shop.answers_ping, 90, "the worker's first answer")
+        with frozen(own):
+            time.sleep(2 * OUTAGE)
+        wait_until(shop.answers_ping, 60, "an answer after the outage")

@@ -6,7 +6,7 @@ import inspect
 import logging
 from collections.abc import Callable
 from contextvars import ContextVar
-from functools import partial
+from functools import cache, partial, wraps
 from time import sleep
 from typing import Any, Final
 
@@ -29,7 +29,7 @@ _log: Final = logging.getLogger(__name__)
 
 
 class Worker(Waiting):
-    """The thread of a worker that consumes the queues."""
+    """The thread of a worker that consumes the queues, or its greenlet for remote control."""
 
     def __init__(self, state: Any) -> None:
         self._state = state
@@ -73,6 +73,26 @@ def _begin_worker(sender: Any, **_: Any) -> None:
     unlimited = None, DEFAULTS["broker_connection_max_retries"]
     if settings.broker_connection_retry and settings.broker_connection_max_retries in unlimited:
         waiting.set(Worker(sender.controller.state))
+
+
+@signals.worker_init.connect  # type: ignore[untyped-decorator]
+def _prepare_worker(**_: Any) -> None:
+    _let_remote_control_wait()
+
+
+@cache
+def _let_remote_control_wait() -> None:
+    """With gevent or eventlet, an error ends its greenlet, which only a reconnect of the worker replaces."""
+    from celery.worker.pidbox import gPidbox  # programs that only send tasks don't load the worker
+
+    loop = gPidbox.loop
+
+    @wraps(loop)
+    def patient_loop(box: Any, consumer: Any) -> None:
+        _begin_worker(consumer)
+        loop(box, consumer)
+
+    gPidbox.loop = patient_loop
 
 
 @signals.task_prerun.connect  # type: ignore[untyped-decorator]

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import logging
+from functools import partial
 from time import time
 from typing import Any, Final
 
@@ -20,6 +21,7 @@ from redis.exceptions import NoPermissionError
 
 from balsadb.redis.kombu_delivery import Delivery
 from balsadb.redis.kombu_limits import ALLOW_OOM, despite_limits
+from balsadb.redis.kombu_settle import Settler
 
 # KEYS: the hash and the index of records, then the lists to push onto. ARGV: the tag, the SHA-1 of the record
 # as it was read, the push command and the message. A record that has changed belongs to another delivery:
@@ -42,6 +44,10 @@ class QoS(theirs.QoS):
     _append_broadcast = despite_limits(theirs.QoS.append)
     _restore_with_watch = despite_limits(theirs.QoS.restore_by_tag)
 
+    def __init__(self, *args: Any, **named: Any) -> None:
+        super().__init__(*args, **named)
+        self._settler = Settler(self.channel)
+
     @property
     def keys(self) -> list[str]:
         """The full keys of the hash of records and of its index."""
@@ -49,6 +55,7 @@ class QoS(theirs.QoS):
 
     def append(self, message: Any, delivery_tag: str) -> None:
         """Note that a message is delivered, and record it unless that is done."""
+        self._settler.note_consumer()
         payload = message._raw
         if not isinstance(payload, Delivery):
             self._append_broadcast(message, delivery_tag)
@@ -74,12 +81,12 @@ class QoS(theirs.QoS):
 
     def forget(self, tag: str) -> None:
         """Remove a record."""
-        self._remove_from_indices(tag).execute()
+        self._settler.run(lambda: self._remove_from_indices(tag).execute())
 
     def reject(self, delivery_tag: str, requeue: bool = False) -> None:
         """Drop or requeue a message. After requeueing, kombu 5.3 would remove the next taker's record."""
         if requeue:
-            self.restore_by_tag(delivery_tag, leftmost=True)
+            self._settler.run(partial(self.restore_by_tag, delivery_tag, leftmost=True))
         else:
             self.forget(delivery_tag)
         virtual.QoS.ack(self, delivery_tag)
