@@ -83,7 +83,7 @@ class Database:
         if sequence in session.replies:
             same, reply = session.replies[sequence]
             if same != what:
-                return b"-ERR the sequence was used for another command\r\n"
+                return b"-ERR the sequence number was used for another command\r\n"
             return reply if len(reply) <= self.kept_bytes_max else b"-DONE the reply was not kept\r\n"
         reply = array(self._plain(one) for one in block) if block is not None else self._plain(command)
         session.replies[sequence] = what, reply

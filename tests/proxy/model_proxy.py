@@ -11,6 +11,7 @@ from proxy.wire import encoded
 
 STEP_SECONDS = 0.05
 TIMEOUT = 30.0
+LAG_SECONDS = 2.0
 
 
 class Node(Database):
@@ -19,7 +20,10 @@ class Node(Database):
     def __init__(self):
         super().__init__()
         self.refusal = b""
+        self.forbidden = set()
         self.is_down = False
+        self.is_slow = False
+        """While this is set, the connections that get a command fall behind by `LAG_SECONDS`."""
         self.fails_after_pop = False
 
     def run(self, argv, block=None):
@@ -33,6 +37,8 @@ class Node(Database):
         return super()._once(id, sequence, ack, command, block)
 
     def _plain(self, argv):
+        if argv[0] in self.forbidden:
+            return b"-NOPERM this user may not run that\r\n"
         if argv[0] == b"LPUSH":
             return super()._plain([b"APPEND", *argv[1:]])
         if argv[0] == b"SISMEMBER":
@@ -40,7 +46,7 @@ class Node(Database):
         if argv[0] == b"BLPOP":
             self.is_down = self.fails_after_pop
             return array(map(bulk, (argv[1], self.data.pop(argv[1])))) if argv[1] in self.data else b"*-1\r\n"
-        if argv[0] in (b"CLIENT", b"HSET", b"LREM", b"SELECT", b"WATCH"):
+        if argv[0] in (b"CLIENT", b"HSET", b"LREM", b"OBJECT", b"SELECT", b"WATCH"):
             return b"+OK\r\n"
         return super()._plain(argv)
 
@@ -51,6 +57,7 @@ class Driver:
         self._core = core
         self._deliver = deliver
         self._open = {}
+        self._unread = []
 
     def wake(self):
         pass
@@ -65,6 +72,8 @@ class Driver:
         core = self._core
         while self._node.is_down and self._open:
             core.lost(self._open.popitem()[0], "killed", now)
+        while self._unread and now >= self._unread[0][0]:
+            self._answer(*self._unread.pop(0)[1:], now)
         core.tick(now)
         while actions := core.actions(now):
             for action in actions:
@@ -80,12 +89,17 @@ class Driver:
                 self._core.connected(number, now)
             case Close(number):
                 self._open.pop(number, None)
+            case Send(number, data) if self._node.is_slow or self._unread:
+                self._unread.append((now + LAG_SECONDS, number, self._open[number], data))
             case Send(number, data):
-                parser, conversation = self._open[number]
-                for taken in map(conversation.take, parser.feed(data)):
-                    reply = taken if isinstance(taken, bytes) else self._node.run(*taken)
-                    if not self._node.is_down:
-                        self._core.received(number, reply, now)
+                self._answer(number, self._open[number], data, now)
+
+    def _answer(self, number, connection, data, now):
+        parser, conversation = connection
+        for taken in map(conversation.take, parser.feed(data)):
+            reply = taken if isinstance(taken, bytes) else self._node.run(*taken)
+            if not self._node.is_down:
+                self._core.received(number, reply, now)
 
 
 class ModelProxy:

@@ -41,6 +41,17 @@ def test_its_queued_write_runs_once_if_it_resends(proxy, pause):
     assert proxy.node.data[b"n"] == b"1"
 
 
+def test_a_resend_may_overtake_a_read_that_has_reached_a_slow_node(proxy):
+    program = proxy.connect()
+    program.ask(*QUEUED_WRITE)
+    proxy.node.is_slow = True
+    assert not program.ask(*QUEUED_WRITE)
+    program.client.end()
+    proxy.node.is_slow = False
+    proxy.connect().ask(*QUEUED_WRITE, seconds=5)
+    assert proxy.node.data[b"n"] == b"2"
+
+
 @pytest.mark.parametrize(
     ("size", "cut", "pause", "count"),
     [(5000, 0, 0.5, b"1"), (1, 20, 5, b"1"), (1, 0, 0.5, b"2"), (5000, 0, 5, b"2")],
@@ -80,3 +91,29 @@ def test_a_failed_set_up_shortens_only_those_of_its_database(proxy):
     assert first.ask("CLIENT SETNAME a", seconds=TIMEOUT + 1).startswith(b"-LOADING")
     assert same.ask("CLIENT SETNAME b", seconds=2).startswith(b"-LOADING")
     assert not other.ask("CLIENT SETNAME c", seconds=2)
+
+
+@pytest.mark.parametrize(("cut", "pause"), [(0, 0), (20, 0.5)])
+def test_a_stopping_proxy_takes_the_rest_of_a_pipeline(proxy, cut, pause):
+    program = proxy.connect()
+    command = encoded("INCRBY n 1")
+    program.client.feed(command + command[:cut])
+    program.client.stop_when_idle()
+    proxy.run(pause)
+    program.client.feed(command[cut:])
+    assert program.read() == b":1\r\n:2\r\n"
+    assert program.client.is_closed
+
+
+@pytest.mark.parametrize("commands", [["INCRBY n 1"], ["INCRBY n 1"] * 2, ["MULTI", "INCRBY n 1", "EXEC"]])
+@pytest.mark.parametrize("is_sent", [False, True])
+def test_a_stopping_proxy_leaves_only_unsent_writes_to_be_resent(proxy, commands, is_sent):
+    program = proxy.connect()
+    program.ask(*commands)
+    proxy.node.is_slow = True
+    proxy.node.is_down = not is_sent
+    assert not program.ask(*commands)
+    program.client.fail_writes()
+    assert program.read(0).count(b"-UNKNOWN") == is_sent * commands.count("INCRBY n 1")
+    assert program.client.is_closed == is_sent
+    assert not program.read(5)

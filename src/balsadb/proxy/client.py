@@ -61,6 +61,7 @@ class ProxyClient:
         """Size of the input that the commands in the connection's queue have come from, at most."""
         self._has_ended = False
         """True once no more input is taken."""
+        self._is_stopping = False
         self._own = upstreams.dedicated(self)
         self.connection = FailoverConnection(
             self._own.core, ConnectionState(), upstreams.timeout, clients.by_id, upstreams, self
@@ -115,11 +116,27 @@ class ProxyClient:
         self.connection.end(self._clients.upstreams.clock())
         self.advance()
 
+    def stop_when_idle(self) -> None:
+        """Like `stop`, but take the rest of a pipeline. A library would send all of a cut one again."""
+        self._is_stopping = True
+        self.connection.stop()
+        self.advance()
+
     def stop(self) -> None:
         """Take no more input because the proxy stops, and answer the commands received."""
         self._has_ended = True
         self.connection.stop()
         self.advance()
+
+    def drop_queued(self) -> None:
+        """Start no further commands."""
+        self.connection.drop_queued()
+        self.advance()
+
+    def fail_writes(self) -> None:
+        """Answer the writes in flight with an error. A library would send them again to the next proxy."""
+        self.connection.fail_writes("the proxy has stopped before the cluster answered")
+        self.drop_queued()
 
     def hold(self, holds: bool) -> None:
         """Run no further commands while the client does not read its replies."""
@@ -172,7 +189,8 @@ class ProxyClient:
         self._own.wake()
         if connection.replies.ready:
             self._output.write(b"".join(connection.replies.take_ready()))
-        if self._has_ended and connection.is_idle and not self._input:
+        may_close = self._has_ended or (self._is_stopping and not self._unfinished_bytes)
+        if may_close and connection.is_idle and not self._input:
             error = self._parser.error
             if error is not None and not (connection.has_ended or self._parser.hostile):
                 self._output.write(b"-ERR %b\r\n" % error)

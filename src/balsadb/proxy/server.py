@@ -47,9 +47,13 @@ TOTAL_BYTES_MAX: Final = 1024 * 1024 * 1024
 STUCK_SECONDS: Final = 30.0
 """A client must read something within this time if it is being closed, or can't finish writing otherwise."""
 SWEEP_SECONDS: Final = 0.5
-STOP_SECONDS: Final = 5.0
-"""How long a stopping proxy starts the commands that it has received."""
-LAST_SECONDS: Final = 3.0
+CLOSING_SECONDS: Final = 1.0
+"""A socket stays half-open for this long after its last reply, unless the client closes it."""
+FINISH_SECONDS: Final = 1.0
+"""How long a stopping proxy takes further input from busy clients."""
+STOP_SECONDS: Final = 4.0
+"""How long it then starts the commands that it has received."""
+LAST_SECONDS: Final = 2.0
 """How long it then waits for those in flight."""
 SPARE_FILES: Final = 128
 """File descriptors reserved for shared connections, HTTP and the event loop."""
@@ -173,13 +177,15 @@ class Proxy:
 
     async def _drain(self) -> None:
         """Answer the commands received so far, and close all connections."""
-        for connection in list(self.connections):
-            connection.client.stop()
-        await self._until_no_clients(STOP_SECONDS)
-        for connection in list(self.connections):
-            connection.client.connection.drop_queued()
-            connection.client.advance()
-        await self._until_no_clients(LAST_SECONDS)
+        for step, seconds in (
+            (ProxyClient.stop_when_idle, FINISH_SECONDS),
+            (ProxyClient.stop, STOP_SECONDS),
+            (ProxyClient.drop_queued, LAST_SECONDS),
+            (ProxyClient.fail_writes, CLOSING_SECONDS),
+        ):
+            for connection in list(self.connections):
+                step(connection.client)
+            await self._until_no_clients(seconds)
         for connection in list(self.connections):
             connection.abort()
         self.upstreams.close()
@@ -300,7 +306,7 @@ class ClientSocket(asyncio.Protocol):
     def eof_received(self) -> bool:
         """Keep the socket open for the remaining replies."""
         self.client.end()
-        return True
+        return not self.client.is_closed
 
     def connection_lost(self, error: Exception | None) -> None:
         """Let the commands that were received run to their end."""
@@ -342,8 +348,17 @@ class ClientSocket(asyncio.Protocol):
         """Close the socket once everything has been sent."""
         if self._is_lost:
             self._proxy.connections.pop(self, None)
-        else:
+            return
+        remote = self.client.connection.remote
+        loop = self._proxy.loop
+        if remote is None or remote.has_left or loop.time() >= remote.answered_at + CLOSING_SECONDS:
             self._transport.close()
+            return
+        # A write to a closed socket fails. The client would discard its unread replies, and repeat their
+        # commands.
+        with contextlib.suppress(OSError):
+            self._transport.write_eof()
+        loop.call_at(remote.answered_at + CLOSING_SECONDS, self._transport.close)
 
     def progressed(self) -> None:
         """Pause or resume reading, by the size of the input that waits."""

@@ -156,6 +156,10 @@ class Session:
     def take_over(self, sequence: int, parent: Session) -> None:
         """Await the reply to a write in place of the session that this one is a fork of."""
         parent.answered(sequence)
+        self.expect(sequence)
+
+    def expect(self, sequence: int) -> None:
+        """Await the reply for a sequence number that has not been acknowledged."""
         self._open.add(sequence)
         self._lowest = min(self._lowest, sequence)
 

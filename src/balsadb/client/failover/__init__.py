@@ -5,6 +5,7 @@ pipeline.py              starts reads and writes, and keeps all commands in orde
 state_commands.py        runs AUTH, SELECT, SUBSCRIBE, WATCH and the like
 blocking.py              runs blocking and administrative commands
 transaction_commands.py  runs MULTI and EXEC
+put_back.py              undoes a pop whose client has left
 sender.py                hands commands and the state to the core
 routes.py                how each command is run
 state.py                 the login, database, subscriptions and so on, as the handshake that restores them

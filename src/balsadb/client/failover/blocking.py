@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 from math import inf
-from typing import Any, Final
 
 from balsadb.client.core.waiting import NULLS
 from balsadb.client.failover.outages import OVERDUE_SECONDS
 from balsadb.client.failover.pipeline import Pipeline
+from balsadb.client.failover.put_back import POPS, put_back
 from balsadb.client.failover.replies import (
     Pending,
     has_failed,
@@ -22,10 +22,8 @@ from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import Command, Kind, unchecked
 from balsadb.client.protocol.history import Pin
 from balsadb.client.protocol.stream_ends import ask_for_ends, from_ends
-from balsadb.errors import UsageError
+from balsadb.errors import CommandError, NotApplied, UsageError
 from balsadb.resp.frames import decode_frame
-
-_UNDOING: Final = {b"BLPOP": b"LPUSH", b"BRPOP": b"RPUSH"}
 
 
 class BlockingCommands:
@@ -39,7 +37,7 @@ class BlockingCommands:
         self._waits_end_at = -inf
         """After `end_waits`, until when a blocking command may still be sent."""
         self._wanted_until: float | None = None
-        """Set during a worker's pop. A job that arrives after this time goes back to its list."""
+        """Set during a pop of a proxy's client. What it takes after this time is put back."""
 
     def end_waits(self, deadline: float) -> None:
         """Let no command block from now on. Without a finite `deadline`, one that would ends the client."""
@@ -47,17 +45,11 @@ class BlockingCommands:
         if self._replies.alone is None:
             return
         call = self._replies.alone.call
-        if self._wanted_until is not None:
-            is_stalled = bool(call.reason) or not call.first_sent
-            has_given_up = (
-                is_stalled
-                and deadline < inf
-                and self._remote is not None
-                and self._remote.departure is not None
-            )
-            self._wanted_until = -inf if has_given_up else min(self._wanted_until, deadline)
-            if call.first_sent:
-                deadline = inf  # only a retry can tell whether it has taken a job
+        if self._wanted_until is not None and self._remote is not None:
+            self._wanted_until = -inf if self._remote.is_gone else min(self._wanted_until, deadline)
+            if call.first_sent and deadline < inf:
+                self._remote.await_outcome(call, self._sender.now)
+                deadline = inf
         self._sender.end_wait(call, deadline)
 
     def run(self, name: bytes, argv: list[bytes]) -> None:
@@ -81,6 +73,10 @@ class BlockingCommands:
             shared = self._sender.share(asking)
             call = shared or self._sender.submit(asking)
             self._pipeline.run_alone(call, partial(self._found_ends, wait), is_shared=shared is not None)
+        elif wait is not None and self._remote is not None and self._remote.is_gone:
+            self._pipeline.end()
+        elif wait is not None and self._remote is not None and name in POPS and self._waits_end_at == -inf:
+            self._pop(argv, self._pipeline.cached(wait.command()), self._remote.is_worker())
         elif wait is not None or command.seconds:
             self._block(command if wait is None else wait.command(), self._replies.next_shows())
         elif command.kind is Kind.PLAIN or name == b"FUNCTION":  # an FCALL may go to another shard
@@ -100,17 +96,17 @@ class BlockingCommands:
         return []
 
     def _block(self, command: Command, shows: bool) -> None:
-        is_worker = self._remote is not None and self._remote.is_worker()
-        if is_worker and self._waits_end_at == -inf and command.name in _UNDOING:
-            self._wanted_until = self._sender.now + command.seconds + OVERDUE_SECONDS
-            self._pipeline.run_alone(self._sender.insist(self._pipeline.cached(command)), self._popped, shows)
-            return
         call = self._sender.submit(self._pipeline.cached(command))
         self._pipeline.run_alone(call, self._unblocked, shows)
         if self._waits_end_at > -inf:
             self._sender.end_wait(call, self._waits_end_at)
 
-    def _popped(self, pending: Pending) -> list[bytes]:
+    def _pop(self, argv: list[bytes], command: Command, is_worker: bool) -> None:
+        self._wanted_until = self._sender.now + command.seconds + OVERDUE_SECONDS if is_worker else inf
+        call = self._sender.insist(command) if is_worker else self._sender.submit(command)
+        self._pipeline.run_alone(call, partial(self._popped, argv))
+
+    def _popped(self, argv: list[bytes], pending: Pending) -> list[bytes]:
         call = pending.call
         is_late = self._wanted_until is not None and self._sender.now > self._wanted_until
         self._wanted_until = None
@@ -118,10 +114,13 @@ class BlockingCommands:
             return self._unblocked(pending)
         self._pipeline.end()
         if call.reply not in NULLS:
-            key_and_job: Any = decode_frame(call.reply)
-            push = unchecked(Kind.ONCE, [_UNDOING[call.command.name], *key_and_job])
-            self._pipeline.run_alone(self._sender.insist(push), Pending.reply, shows=False)
+            push = self._sender.insist(unchecked(Kind.ONCE, put_back(argv, call.reply)))
+            self._pipeline.run_alone(push, partial(self._pushed_back, call.reply), pending.shows)
         return []
+
+    def _pushed_back(self, popped: bytes, pending: Pending) -> list[bytes]:
+        """Pass on the elements that could not be put back, since the client may only have half-closed."""
+        return pending.reply(popped) if isinstance(pending.call.error, (CommandError, NotApplied)) else []
 
     def _unblocked(self, pending: Pending) -> list[bytes]:
         if self._remote is not None and pending.call.error is None and pending.call.kind is Kind.ONCE:

@@ -186,6 +186,7 @@ class FailoverConnection:
 
     def end(self, now: float) -> None:
         """Note the end of the client's input. As at a node, its commands still run, but none blocks."""
+        self._sender.set_time(now)
         self._held_call.give_up()
         if self.remote is not None and self.remote.leave(now):
             self.drop_queued()
@@ -200,6 +201,10 @@ class FailoverConnection:
     def drop_queued(self) -> None:
         """Run no further commands. Those in flight still get their replies."""
         self._pipeline.end()
+
+    def fail_writes(self, reason: str) -> None:
+        """Wait no longer for the writes in flight."""
+        self._pipeline.fail_writes(reason)
 
     def close(self) -> None:
         """Give up all commands. The core is left to the caller."""

@@ -9,10 +9,10 @@ from typing import Final
 from balsadb.client.core.call import Call
 from balsadb.client.core.spread.whole import limit_sending
 from balsadb.client.failover.errors import Loading
-from balsadb.client.failover.replies import Replies, has_failed, may_have_written
+from balsadb.client.failover.replies import Replies, failed_call, has_failed, may_have_written
 from balsadb.client.failover.resends import BACKOFF_SECONDS, RESENT, WAITED_SECONDS, Departure, Resends
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
-from balsadb.client.failover.workers import Workers, WorkerSigns
+from balsadb.client.failover.workers import PATIENCE_SECONDS, Workers, WorkerSigns
 from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.errors import NotApplied, OutcomeUnknown
 
@@ -72,6 +72,8 @@ class RemoteClient:
         """When one of its commands last finished."""
         self.has_left = False
         """True after the end of its input. It may still read."""
+        self.is_gone = False
+        """True if it has left while the cluster kept it waiting, so that nothing may be popped for it."""
         self.signs = WorkerSigns(outage.workers, state)
         self.is_returning = False
         """True while the client may be a worker that has failed, and has connected again."""
@@ -115,11 +117,7 @@ class RemoteClient:
         self.resends.note_sent(fingerprint, now)
         if not (_is_guarded(command) and self.resends.is_resend(fingerprint, now)):
             return None
-        call = Call(command, command.kind, now)
-        call.done = True
-        call.first_sent = now
-        call.error = OutcomeUnknown(RESENT)
-        return call
+        return failed_call(command, OutcomeUnknown(RESENT), now)
 
     def timeout_of_set_up(self, argv: list[bytes], timeout: float, now: float) -> float:
         """Return how long a command that sets the connection up may wait."""
@@ -192,28 +190,42 @@ class RemoteClient:
         if has_left or not calls:
             return False
         first = calls[0]
-        is_unserved = _is_unserved(first)
+        is_unserved = _is_unserved(first) or _is_overdue(first, now)
         if now >= self.sent_at + WAITED_SECONDS:
             if is_unserved or first.wait is None:
                 self.resends.note_wait(self.sent_at, now)
             self.expect_resend(now)
         for call in calls:
             self._linger(call, max(self.sent_at, self.answered_at), now)
-        if self.departure is None or not is_unserved:
+        if self.departure is None or not (is_unserved or first.wait is None):
             return False
-        if self.is_worker():
-            self._outage.expect_worker(now)
         # The client may only have half-closed in a failover. Its commands go on unless it sends them again.
-        self._served_by = now + BACKOFF_SECONDS
         self.resends.expect(self.departure, self._fingerprint(first.command), now)
+        if is_unserved:
+            self._note_gone(first, now)
         # But the resend of a blocking command or a dry run may not be recognized.
         return first.wait is not None or (first.command.is_transaction and first.command.kind is not _ONCE)
+
+    def _note_gone(self, first: Call, now: float) -> None:
+        self.is_gone = True
+        self._served_by = now + BACKOFF_SECONDS
+        if first.wait is not None:
+            limit_sending(first, -inf)
+        if first.wait is not None or self.is_worker():
+            self._outage.expect_worker(now)
+
+    def await_outcome(self, pop: Call, now: float) -> None:
+        """Keep the pop of a client that has left, until a node tells whether it has taken anything."""
+        self._exempt = pop
+        pop.deadline = max(pop.deadline, now + PATIENCE_SECONDS)
 
     def is_forsaken(self, now: float) -> bool:
         """Tell whether a worker has left behind a call that is not sent again, and would wait for long."""
         if not (self.has_left and self._replies.due):
             return False
         call = self._replies.due[0].call
+        if call is self._exempt and call.first_sent:
+            return False
         return self.is_worker() and now > call.send_by + LINGER_SECONDS and _is_unserved(call)
 
     def expect_resend(self, now: float) -> None:
@@ -246,6 +258,10 @@ class RemoteClient:
 
 def _is_unserved(call: Call) -> bool:
     return bool(call.reason) or not call.first_sent
+
+
+def _is_overdue(call: Call, now: float) -> bool:
+    return call.wait is not None and now >= call.first_sent + call.command.seconds + WAITED_SECONDS
 
 
 def _is_guarded(command: Command) -> bool:

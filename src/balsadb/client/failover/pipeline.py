@@ -6,13 +6,14 @@ from collections import deque
 from typing import Final
 
 from balsadb.client.core.call import Call
-from balsadb.client.failover.replies import Pending, Replies, Then
+from balsadb.client.failover.replies import Pending, Replies, Then, failed_call, may_have_written
 from balsadb.client.failover.role import TELL_ROLE, reply_as_primary
 from balsadb.client.failover.routes import ASK, QUICK_ASK, QUICK_READ, QUICK_WRITE, READ, WRITE, is_write_near
 from balsadb.client.failover.sender import Sender
 from balsadb.client.failover.state import ConnectionState
 from balsadb.client.protocol.administration import pin_for
 from balsadb.client.protocol.encoding import Command, Kind, unchecked
+from balsadb.errors import NotApplied, OutcomeUnknown
 from balsadb.kv.protocol.command_slots import NO_SLOT
 
 _READ: Final = Kind.READ
@@ -79,6 +80,19 @@ class Pipeline:
         """Run no further commands. Those in flight still get their replies."""
         self.has_ended = True
         self.queued.clear()
+
+    def fail_writes(self, reason: str) -> None:
+        """Fail the commands in flight, if one of them is a write that may have run."""
+        due = self.replies.due
+        if not any(may_have_written(pending.call) for pending in due):
+            return
+        for pending in due:
+            call = pending.call
+            if not call.done:
+                if not self.replies.is_shared:
+                    self.sender.abandon(call)
+                error = OutcomeUnknown(reason) if may_have_written(call) else NotApplied(reason)
+                pending.call = failed_call(call.command, error, self.sender.now)
 
     def follow_state(self) -> None:
         """Note that a command which may have changed the state has finished."""

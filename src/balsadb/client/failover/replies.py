@@ -9,9 +9,9 @@ from typing import Final, TypeAlias
 from balsadb.client.core.call import Call
 from balsadb.client.failover.errors import Loading
 from balsadb.client.failover.state import ConnectionState
-from balsadb.client.protocol.encoding import Kind
+from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.client.protocol.error_classes import is_of_full_disks
-from balsadb.errors import CommandError, NotApplied, OutcomeUnknown
+from balsadb.errors import ClientError, CommandError, NotApplied, OutcomeUnknown
 from balsadb.kv.protocol.reply import ErrorReply
 
 IN_FLIGHT_MAX: Final = 1024
@@ -186,6 +186,15 @@ class Replies:
             last.after = [message]
         else:
             last.after.append(message)
+
+
+def failed_call(command: Command, error: ClientError, now: float) -> Call:
+    """Return a call that was sent, and has ended with an error."""
+    call = Call(command, command.kind, now)
+    call.done = True
+    call.first_sent = now
+    call.error = error
+    return call
 
 
 def has_failed(call: Call) -> bool:

@@ -84,7 +84,7 @@ class Sender:
         return call
 
     def insist(self, command: Command) -> Call:
-        """Send a worker's command whose attempts go on even if the worker leaves."""
+        """Send a command whose attempts go on even if its client leaves."""
         self._lengthen_sessions()
         call = self.core.submit(command, self.now + self.patience, self._owner, True, False)
         if self.remote is not None:

@@ -132,6 +132,11 @@ def is_of_full_disks(text: bytes) -> bool:
     return text == DISKS_FULL.text
 
 
+def is_of_used_number(text: bytes) -> bool:
+    """Tell whether an error says that the session has run another command with this sequence number."""
+    return text.startswith(b"ERR the sequence number was used ")
+
+
 def is_of_watch_limit(text: bytes) -> bool:
     """Tell whether an error refuses a WATCH of too many keys."""
     return text.startswith(b"ERR too many keys")

@@ -9,6 +9,7 @@ session expires first, it fails with `OutcomeUnknown`, whatever other attempts r
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from math import inf
 from typing import Final
@@ -23,7 +24,7 @@ from balsadb.client.core.shard.session_keeper import SessionKeeper
 from balsadb.client.core.shard.wrong_shard import check_shard
 from balsadb.client.protocol.administration import ShardPin
 from balsadb.client.protocol.encoding import Kind, command
-from balsadb.client.protocol.error_classes import ErrorClass, without_denial
+from balsadb.client.protocol.error_classes import ErrorClass, is_of_used_number, without_denial
 from balsadb.client.protocol.history import REPLACED, History
 from balsadb.errors import (
     AuthenticationError,
@@ -58,7 +59,7 @@ class RetryRule:
     # ------------------------------------------------------------------ attempts
 
     def may_send(self, call: Call, history: History | None) -> bool:
-        """Tell whether a call may go to a server of `history` now. If not, fail it."""
+        """Tell whether a call may go to a server of `history` now. If not, end it."""
         pin = call.command.pin
         refusal = ""
         if isinstance(pin, ShardPin):
@@ -67,8 +68,10 @@ class RetryRule:
         if pin is not None and not pin.is_broken:
             pin.follow(history, self._cursor.cluster.version)
         if call.send_by < self._context.now:
-            self._queue.fail(call, self._gave_up(call, "its client has left, or is about to"))
-        elif pin is not None and pin.is_broken:
+            self._withdraw(call)
+            self._context.has_news = True
+            return False
+        if pin is not None and pin.is_broken:
             call.refusal = REPLACED.encode()
             self._reject(call, CommandError(REPLACED))
         elif refusal:
@@ -76,6 +79,26 @@ class RetryRule:
             self._reject(call, CommandError(refusal))
         self._context.has_news |= call.done
         return not call.done
+
+    def _withdraw(self, call: Call) -> None:
+        """Fail a call that must not run any more. A pop that has run still gets its reply."""
+        if call.wait is not None and call.is_open and call.session is not None:
+            self._use_up_number(call, self._withdrawn)
+        else:
+            self._queue.fail(call, self._gave_up(call, "its client has left, or is about to"))
+
+    def _withdrawn(self, call: Call, other: Call) -> None:
+        if call.done:
+            return
+        if _has_used_up(other):
+            call.is_open = False
+            self._withdraw(call)
+        elif call.session is not None and is_of_used_number(other.refusal):
+            call.session.expect(call.sequence)
+            call.send_by = inf  # the session answers, and nothing runs
+            self._queue.requeue([call])
+        else:
+            self._queue.fail(call, self._gave_up(call))
 
     def refused(self, refusal: Refusal, error_class: ErrorClass) -> bool:
         """Handle an error reply that counts as of `error_class`, and tell whether to send its call again."""
@@ -85,14 +108,14 @@ class RetryRule:
         call.is_open |= refusal.may_have_run
         is_open_write = call.is_open and call.session is not None and call.then is None
         if is_open_write and refusal.is_certain and error_class is ErrorClass.REFUSED:
-            self._use_up_number(call)
+            self._use_up_number(call, self._used_up)
             return False
         self._act_on(error_class, call)
         return not call.done
 
-    def _use_up_number(self, call: Call) -> None:
-        """Find out whether an earlier attempt of a rejected write has run, and keep it from running later."""
-        other = Call(_NO_EFFECT, Kind.ONCE, call.deadline, then=partial(self._used_up, call))
+    def _use_up_number(self, call: Call, then: Callable[[Call, Call], None]) -> None:
+        """Find out whether an earlier attempt of a write has run, and keep it from running later."""
+        other = Call(_NO_EFFECT, Kind.ONCE, call.deadline, then=partial(then, call))
         other.session = call.session
         other.sequence = call.sequence
         other.is_open = True
@@ -104,7 +127,7 @@ class RetryRule:
         if isinstance(other.error, SessionExpired):
             self._act_on(ErrorClass.EXPIRED, call)
         else:
-            call.is_open = not (other.error is None or isinstance(other.error, CommandError))
+            call.is_open = not _has_used_up(other)
             self._act_on(ErrorClass.REFUSED, call)
 
     def _act_on(self, error_class: ErrorClass, call: Call) -> None:
@@ -146,6 +169,11 @@ class RetryRule:
         """Extend the deadlines, because a heartbeat shows that a server works on this call."""
         if self._context.extension:
             self.busy_until = max(self.busy_until, self._context.now + self._context.extension)
+        if (
+            call.wait is not None
+            and self._context.now >= call.wait.sent_at + self._context.options.answer_timeout
+        ):
+            call.reason = ""  # it blocks again, since a refusal would have come by now
         self.waited(call)
 
     def waited(self, call: Call) -> None:
@@ -234,6 +262,10 @@ def _final_error(error_class: ErrorClass, call: Call) -> ClientError:
     if error_class is ErrorClass.NOT_LOGGED_IN:
         return AuthenticationError(call.reason)
     return CommandError(call.reason)
+
+
+def _has_used_up(other: Call) -> bool:
+    return other.error is None or isinstance(other.error, CommandError)
 
 
 def _may_have_run(call: Call) -> bool:

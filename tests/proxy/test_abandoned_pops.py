@@ -1,0 +1,78 @@
+"""No element is lost to a client that has given up on its blocking pop."""
+
+import pytest
+
+from balsadb.client.failover.put_back import put_back
+from proxy.model_proxy import TIMEOUT, ModelProxy
+from proxy.wire import Wire
+
+QUEUE = {b"jobs": b"job"}
+
+
+@pytest.fixture(params=[False, True], ids=["default", "for workers"])
+def model(request):
+    return ModelProxy(for_workers=request.param)
+
+
+@pytest.fixture
+def consumer(model):
+    program = model.connect()
+    program.ask("BLPOP jobs 1")
+    model.node.data.update(QUEUE)
+    return program
+
+
+def give_up(model, consumer, *commands, outage=1):
+    """Return what the proxy sends to the consumer after that has left."""
+    assert not consumer.ask(*commands, seconds=1)
+    consumer.client.end()
+    model.run(outage)
+    model.node.is_down = model.node.is_slow = model.node.fails_after_pop = False
+    received = consumer.read(10)
+    assert consumer.client.is_closed
+    return received
+
+
+@pytest.mark.parametrize("outage", [0, 2, 5, 2 * TIMEOUT])
+@pytest.mark.parametrize("fault", ["is_down", "is_slow", "fails_after_pop"])
+def test_the_element_stays_in_its_list(model, consumer, fault, outage):
+    setattr(model.node, fault, True)
+    assert not give_up(model, consumer, "BLPOP jobs 0.1", outage=outage)
+    assert model.node.data == QUEUE
+
+
+def test_a_pop_behind_another_command_is_not_sent(model, consumer):
+    model.node.is_down = True
+    give_up(model, consumer, "GET a", "BLPOP jobs 1", outage=0)
+    assert model.node.data == QUEUE
+
+
+def test_a_pop_that_has_not_run_needs_no_push(model, consumer):
+    model.node.run = lambda *_: setattr(model.node, "is_down", True)
+    consumer.ask("BLPOP jobs 1", seconds=1)
+    del model.node.run
+    consumer.client.end()
+    model.node.forbidden = {b"LPUSH"}
+    model.node.is_down = False
+    assert not consumer.read(10)
+    assert model.node.data == QUEUE
+
+
+def test_an_element_that_cannot_be_put_back_is_passed_on(model, consumer):
+    model.node.fails_after_pop = True
+    model.node.forbidden = {b"LPUSH"}
+    assert give_up(model, consumer, "BLPOP jobs 1").endswith(b"job\r\n")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_every_pop_is_undone(node_port, protocol):
+    pops = ["blpop none l 1", "BRPOP l 1", "BLMPOP 1 2 none l left COUNT 2", "BLMPOP 1 1 l RIGHT COUNT 2"]
+    pops += ["BZPOPMIN z 1", "BZPOPMAX z 1", "BZMPOP 1 1 z MAX COUNT 2"]
+    reads = "LRANGE l 0 -1", "ZRANGE z 0 -1 WITHSCORES"
+    with Wire(node_port) as wire:
+        wire.ask_all(f"HELLO {protocol}", "RPUSH l a b c", "ZADD z -inf a 0.1 b 1e100 c")
+        before = wire.ask_all(*reads)
+        for pop in pops:
+            wire.ask(put_back(pop.encode().split(), wire.ask(pop)))
+            assert wire.ask_all(*reads) == before, pop
