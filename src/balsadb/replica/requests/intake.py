@@ -107,7 +107,7 @@ class Intake:
         if queues.waits.waiting:
             for request, reply in queues.waits.poll(now_ms):
                 requests.finish(request, [reply])
-        if queues.reads.has_work():
+        if requests.count and queues.reads.has_work():  # reads that have timed out are left to the tick
             queues.reads.flush(now_ms)
         if queues.long.waiting and queues.long.ready:
             for request in queues.long.go():
