@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from balsadb.kv.search import expansion
 from balsadb.kv.search.words import tokenizers
 from balsadb.kv.search.words.tokenizers import UNICODE, encoded
 from balsadb.kv.search.words.undivided import stretches
@@ -155,3 +156,10 @@ def test_the_parts_of_undivided_words_are_the_words_of_the_text(monkeypatch, siz
     for text, whole in zip(texts, expected, strict=True):
         divided = stretches(text, UNICODE, (), meter)
         assert [word for _, parts in divided for some in parts for word in some] == whole
+
+
+@pytest.mark.parametrize("listed", [0, expansion.LISTED_MAX])
+def test_a_word_without_parts_keeps_its_place_however_many_words_a_pattern_has(monkeypatch, listed):
+    monkeypatch.setattr(expansion, "LISTED_MAX", listed)
+    for fed in indexes(["“the party", "heat party", "party heat"]):
+        assert find(fed, "*he* party", "SLOP 0 INORDER") == {b"0", b"1"}

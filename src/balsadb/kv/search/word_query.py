@@ -14,7 +14,7 @@ from balsadb.kv.search.index import Index
 from balsadb.kv.search.options import QueryOptions
 from balsadb.kv.search.scanner import PARAMETER, QUOTED, Scanner
 from balsadb.kv.search.schema import INDEX_EMPTY
-from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, is_word
+from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, field_of, undivided_in
 from balsadb.kv.search.text import WORD, WORD_BYTES_MAX, normal_word, unescaped
 from balsadb.kv.search.text_conditions import (
     Characters,
@@ -155,7 +155,8 @@ class WordParser:
             return all(unit[0] in self._stop_words for unit in units) and (not word.check or word.check(term))
 
         self._scanner.meter.add(len(word.ranges) // 16)
-        return Word([span for span in word.ranges if not is_word(span[0])], passes)
+        # One range may hold both a field's words and its undivided words, which follow them.
+        return Word([(max(first, undivided_in(field_of(first))), end) for first, end in word.ranges], passes)
 
     def positioned(self, condition: Condition, slop: int, in_order: bool) -> Condition:
         """Return an intersection or a phrase with another limit on positions, and anything else as it is."""
