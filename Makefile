@@ -33,7 +33,8 @@ COMPILED_CORE := $(addprefix tests/,compatibility raft wire resp lua kv/*/test_*
 	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py fuzz/commands fuzz/searches)
 COMPILED := $(addprefix tests/,e2e cli client proxy redis_py) $(COMPILED_CORE)
 # Of the long tests with real processes, those whose subject is the node rather than a tool or a client.
-COMPILED_LONG := $(COMPILED_CORE) $(patsubst %,tests/e2e/test_%.py,nemesis exactly_once bugs_in_commands attacks \
+COMPILED_LONG := $(COMPILED_CORE) tests/soak/leaks \
+	$(patsubst %,tests/e2e/test_%.py,nemesis exactly_once bugs_in_commands attacks \
 	hostile_input large_collections snapshots secured failures recover)
 
 CRASHES := tests/sim/test_crash_points.py tests/storage
