@@ -94,6 +94,8 @@ def test_an_english_word_begins_with_a_prefix_of_its_stem():
         word = (root + ending).encode()
         for stem in stemmer(b"english", UNICODE)(word):
             assert (UNICODE.folded(word) + b"\0").startswith(tuple(english_prefixes(stem))), (word, stem)
+            term = b"\0\0\2" + word + b"\0"
+            assert stems.english_candidates([UNICODE.vocabulary_key(term)], {stem}) == [term]
 
 
 def test_only_the_first_search_reads_the_vocabulary(german, keys_read):

@@ -31,6 +31,7 @@ class Scanner:
         self._parameters = parameters
         self.meter = meter
         self._at = self._nesting = self._size = 0
+        self._skipped_to = -1
         self._count(text)
 
     def _count(self, text: bytes) -> bytes:
@@ -49,7 +50,9 @@ class Scanner:
         self.fail(b"conditions may be nested %d levels deep" % NESTING_MAX)
 
     def _skip_space(self) -> None:
-        self._at = _SPACE.match(self._text, self._at).end()  # type: ignore[union-attr]  # it always matches
+        if self._at != self._skipped_to:  # a parser tries many things at one position
+            self._at = _SPACE.match(self._text, self._at).end()  # type: ignore[union-attr]  # it always matches
+            self._skipped_to = self._at
 
     def sees(self, pattern: re.Pattern[bytes]) -> bool:
         """Tell whether what comes next matches a pattern."""

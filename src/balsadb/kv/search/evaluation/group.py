@@ -16,6 +16,7 @@ GROUPED_BITS: Final = 17
 """The bits that a posting has left for its position in a group of several segments."""
 _POSITION_MASK: Final = (1 << POSITION_BITS) - 1
 _POSTING_BYTES: Final = 4
+_MARKED_TERMS: Final = 64
 
 
 class Member(NamedTuple):
@@ -64,13 +65,16 @@ class Group:
         self._hashes = hashes[firsts].data
         self._starts = np.append(starts[firsts], starts[-1]).astype(np.uint32).data
         self._postings = merged.data
-        self.size = self._hashes.nbytes + self._starts.nbytes + self._postings.nbytes
+        self._marks = hashes[firsts[::_MARKED_TERMS]].data
+        """Some of the hashes. A binary search of all would miss the CPU cache at most of its steps."""
+        self.size = sum([one.nbytes for one in (self._hashes, self._marks, self._starts, self._postings)])
 
     def postings(self, terms: Iterable[bytes]) -> list[tuple[bytes, bytes]]:
         """Return those of some terms that occur, each with its postings in no order."""
         found = []
         for term in terms:
-            at = bisect_left(self._hashes, hash(term))
+            end = min(bisect_left(self._marks, hash(term)) * _MARKED_TERMS, len(self._hashes))
+            at = bisect_left(self._hashes, hash(term), max(0, end - _MARKED_TERMS), end)
             if at < len(self._hashes) and self._hashes[at] == hash(term):
                 found.append((term, self._postings[self._starts[at] : self._starts[at + 1]].tobytes()))
         return found

@@ -170,10 +170,7 @@ class StoredParts:
                 tail = self._cache.tail(segment)
                 header += tail.header
                 self._tail = _Inverted(tail.terms, tail.postings, self._meter)
-            live = np.unpackbits(
-                np.frombuffer(segment.live, np.uint8), count=segment.slots, bitorder="little"
-            )
-            slots = self._slots[segment.number] = Slots(header, live.tobytes(), segment.position_bits)
+            slots = self._slots[segment.number] = Slots(header, _live_bytes(segment), segment.position_bits)
         return slots
 
     def _postings(self, segment: Segment, ranges: list[Range], word: Word) -> Postings:
@@ -187,6 +184,13 @@ class StoredParts:
             self._meter.add(1)
             if word.check is None or word.check(term):
                 yield term, postings
+
+
+def _live_bytes(segment: Segment) -> bytes:
+    if int.from_bytes(segment.live).bit_count() == segment.slots:
+        return b"\1" * segment.slots
+    bits = np.frombuffer(segment.live, np.uint8)
+    return np.unpackbits(bits, count=segment.slots, bitorder="little").tobytes()
 
 
 def _is_term(span: Range) -> bool:

@@ -84,11 +84,14 @@ class Window:
         fields = {field: np.sort(self._unpack(field)[0].astype(np.int32)) for field in sorted(self._fields)}
         first, *others = fields.values()
         chosen, counts = _runs(np.sort(np.concatenate([first, *others])) if others else first)
-        weighted = np.zeros(len(chosen))
-        for field, slots in fields.items():
-            if others:
-                counts = np.bincount(slots, None, self.slots)[chosen]
-            weighted += schema.fields[field_of(field)].weight * counts
+        weights = [schema.fields[field_of(field)].weight for field in fields]
+        if others:
+            weighted = np.zeros(len(chosen))
+            for weight, slots in zip(weights, fields.values(), strict=True):
+                weighted += weight * np.bincount(slots, None, self.slots)[chosen]
+        else:
+            weighted = counts.astype(np.float64)
+            weighted *= weights[0]
         if any(0 in part.live for part in self._parts):
             is_live = self._live()[chosen]
             chosen = chosen[is_live]
@@ -111,7 +114,9 @@ class Window:
 
 def _runs(slots: NDArray[Any]) -> tuple[NDArray[Any], Numbers]:
     """Return the distinct ones of some sorted slots, and how often each occurs."""
-    is_edge = np.ones(len(slots) + 1, np.bool_)
+    is_edge = np.empty(len(slots) + 1, np.bool_)
+    is_edge[0] = True
+    is_edge[-1] = True
     np.not_equal(slots[1:], slots[:-1], out=is_edge[1:-1])
     edges = is_edge.nonzero()[0]
     return slots[edges[:-1]], edges[1:] - edges[:-1]

@@ -26,6 +26,7 @@ NEW_BYTES_MAX: Final = 2 * 1024 * 1024
 """A table is dropped if the words that were added since its last search take more memory."""
 _OBJECT_BYTES: Final = 48
 _BUCKET_BYTES: Final = 128
+_VOWELS: Final = b"a", b"e", b"i", b"o", b"y"
 _SHORT_STEM: Final = re.compile(rb"[^aeiouy]+|[^aeiouy]?[aeiouy]")
 _INFLECTIONS: Final = WORD_END, b"'", b"ed", b"es", b"ing"
 """How an English word goes on after a `_SHORT_STEM`."""
@@ -60,12 +61,23 @@ def stemmer(language: bytes, tokenizer: Tokenizer) -> Stems:
 
 def english_candidates(keys: list[bytes], stems: set[bytes]) -> list[bytes]:
     """Return at least those terms of some vocabulary keys that have a stem. ASCII is stemmed in one call."""
-    plain = list(filter(bytes.isascii, keys))
+    plain = list(filter(bytes.isascii, _sifted(keys, stems)))
     theirs = _snowball(ENGLISH).stemWords([key[FIELD_BYTES:-1] for key in plain])
     return [
         *compress(plain, map(stems.__contains__, theirs)),
         *map(term_of, filterfalse(bytes.isascii, keys)),
     ]
+
+
+def _sifted(keys: list[bytes], stems: set[bytes]) -> list[bytes]:
+    """Drop most keys that only begin like a stem, which is quicker than stemming them.
+
+    The last letter of a stem may replace a vowel of its word, as in "using" to "use", but not a consonant.
+    """
+    if any(stem.endswith(b"ie") for stem in stems):  # two letters differ in "dying"
+        return keys
+    starts = (*stems, *[stem[:-1] + vowel for stem in stems for vowel in _VOWELS])
+    return [key for key in keys if key.startswith(starts, FIELD_BYTES)]
 
 
 def english_prefixes(stem: bytes) -> list[bytes]:
