@@ -25,11 +25,16 @@ class Node(Database):
         self.is_slow = False
         """While this is set, the connections that get a command fall behind by `LAG_SECONDS`."""
         self.fails_after_pop = False
+        self.has_hello = False
+        """If set, the node identifies itself and tags its errors, so that clients follow its history."""
 
     def run(self, argv, block=None):
+        if self.has_hello and argv[:2] == [b"CLERK", b"HELLO"]:
+            return array([bulk(b"tag"), array([]), b":0\r\n"])
         if argv[0] == b"ONCE":
             argv[3] = argv[3].rstrip(b"!")  # nothing blocks here anyway
-        return super().run(argv, block)
+        reply = super().run(argv, block)
+        return b"-tag " + reply[1:] if self.has_hello and reply.startswith(b"-") else reply
 
     def _once(self, id, sequence, ack, command, block):
         if self.refusal and command[0] not in (b"BLPOP", b"DEL"):
@@ -140,6 +145,7 @@ class ModelProxy:
 class Program:
     def __init__(self, proxy):
         self.client = ProxyClient(proxy.clients, self)
+        self.is_connected = True
         self._proxy = proxy
         self._received = b""
 
@@ -158,7 +164,7 @@ class Program:
         self._received += data
 
     def close(self):
-        pass
+        self.is_connected = False
 
     def progressed(self):
         pass

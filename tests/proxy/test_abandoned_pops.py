@@ -64,6 +64,54 @@ def test_an_element_that_cannot_be_put_back_is_passed_on(model, consumer):
     assert give_up(model, consumer, "BLPOP jobs 1").endswith(b"job\r\n")
 
 
+@pytest.mark.parametrize("is_down", [True, False], ids=["down", "no leader"])
+@pytest.mark.parametrize("seconds", [0, 1])
+@pytest.mark.parametrize("leaves", [False, True])
+def test_a_pop_is_undone_after_the_proxys_own_timeout(seconds, is_down, leaves):
+    model = ModelProxy()
+    node = model.node
+    node.data.update(QUEUE)
+    node.fails_after_pop = True
+    consumer = model.connect()
+    consumer.ask(f"BLPOP jobs {seconds}")
+    assert not node.data
+    node.is_down = is_down
+    node._once = lambda *_: b"-TRYAGAIN no leader\r\n"
+    assert not consumer.read(TIMEOUT - 2)
+    assert consumer.is_connected
+    if leaves:
+        consumer.client.end()
+    assert not consumer.read(15)
+    assert consumer.is_connected == leaves
+    del node._once
+    node.is_down = node.fails_after_pop = False
+    assert not consumer.read(5)
+    assert node.data == QUEUE
+    assert consumer.client.is_closed
+    assert model.clients.upstreams.outage.failures == (not leaves)
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_the_push_outlasts_a_second_outage_but_not_a_restore(model, consumer, is_restored):
+    node = model.node
+    node.has_hello = True
+    once = node._once
+    node._once = lambda *call: b"-TRYAGAIN no leader\r\n" if call[3][0] == b"LPUSH" else once(*call)
+    node.fails_after_pop = True
+    consumer.ask("BLPOP jobs 1", seconds=1)
+    consumer.client.end()
+    node.is_down = node.fails_after_pop = False
+    model.run(5 if is_restored else TIMEOUT + 5)
+    assert not node.data
+    if is_restored:
+        node.data.update(QUEUE)
+        model.clients.upstreams.cluster.root.end_history(1000)
+    del node._once
+    model.run(5)
+    assert node.data == QUEUE
+    assert consumer.client.is_closed
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_every_pop_is_undone(node_port, protocol):

@@ -93,7 +93,7 @@ def test_a_failed_set_up_shortens_only_those_of_its_database(proxy):
     assert not other.ask("CLIENT SETNAME c", seconds=2)
 
 
-@pytest.mark.parametrize(("cut", "pause"), [(0, 0), (20, 0.5)])
+@pytest.mark.parametrize(("cut", "pause"), [(0, 0), (0, 0.2), (20, 0.5)])
 def test_a_stopping_proxy_takes_the_rest_of_a_pipeline(proxy, cut, pause):
     program = proxy.connect()
     command = encoded("INCRBY n 1")
@@ -102,6 +102,33 @@ def test_a_stopping_proxy_takes_the_rest_of_a_pipeline(proxy, cut, pause):
     proxy.run(pause)
     program.client.feed(command[cut:])
     assert program.read() == b":1\r\n:2\r\n"
+    assert program.client.is_closed
+
+
+def test_a_stopping_proxy_sends_the_last_reply_only_as_it_closes(proxy):
+    program = proxy.connect()
+    assert program.ask("INCRBY n 1", seconds=0.1) == b":1\r\n"
+    program.client.stop_when_idle()
+    assert not program.ask("INCRBY n 1", seconds=0.1)
+    assert program.read(0.3) == b":2\r\n"
+    assert program.client.is_closed
+
+
+@pytest.mark.parametrize("rest", [["INCRBY m 1"], ["MULTI", "INCRBY m 1", "EXEC"], ["INCRBY m 1"] * 5000])
+@pytest.mark.parametrize("pause", [0, 3])
+def test_a_stopping_proxy_answers_all_commands_behind_a_write(proxy, rest, pause):
+    program = proxy.connect()
+    program.ask("INCRBY n 1", "SCAN 0")
+    proxy.node.is_slow = True
+    assert not program.ask("INCRBY n 1", "SCAN 0", *rest)
+    program.client.stop()
+    program.client.refuse_queued()
+    proxy.run(pause)
+    program.client.fail_writes()
+    received = program.read(5)
+    assert received.startswith(b":2" if pause else b"-UNKNOWN")
+    assert received.count(b"-CLUSTERDOWN") == len(rest) + (not pause)
+    assert b"m" not in proxy.node.data
     assert program.client.is_closed
 
 

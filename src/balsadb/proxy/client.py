@@ -21,7 +21,7 @@ class Output(Protocol):
         ...
 
     def close(self) -> None:
-        """Close the socket once everything has been sent."""
+        """Close the socket once everything has been sent. This may be called twice."""
         ...
 
     def progressed(self) -> None:
@@ -40,6 +40,8 @@ class Clients:
 
 HALF_CLOSED_SECONDS: Final = 30.0
 """How long a read may go on after a half-close. Its node stops it sooner if it has other long reads."""
+SILENT_SECONDS: Final = 0.25
+"""A stopping proxy takes a pipeline for complete when its client has sent nothing for this long."""
 _PIECE_BYTES: Final = 64 * 1024
 """Input is parsed this much at a time, when it is needed. Parsed commands take many times the memory."""
 
@@ -50,6 +52,8 @@ class ProxyClient:
     def __init__(self, clients: Clients, output: Output) -> None:
         upstreams = clients.upstreams
         self.is_closed = False
+        self.is_disconnected = False
+        """True once the output is closed. A pop that has timed out may still have to be undone."""
         self.input_bytes = 0
         """Size of the input that waits to be parsed."""
         self._clients = clients
@@ -128,15 +132,16 @@ class ProxyClient:
         self.connection.stop()
         self.advance()
 
-    def drop_queued(self) -> None:
+    def refuse_queued(self) -> None:
         """Start no further commands."""
-        self.connection.drop_queued()
+        self._has_ended = True
+        self.connection.refuse_queued()
         self.advance()
 
     def fail_writes(self) -> None:
         """Answer the writes in flight with an error. A library would send them again to the next proxy."""
-        self.connection.fail_writes("the proxy has stopped before the cluster answered")
-        self.drop_queued()
+        self.connection.fail_writes()
+        self.refuse_queued()
 
     def hold(self, holds: bool) -> None:
         """Run no further commands while the client does not read its replies."""
@@ -159,15 +164,19 @@ class ProxyClient:
             self._drop_input()
             self.connection.close()
             self._own.retire()
-            self._output.close()
+            self._disconnect()
+
+    def _disconnect(self) -> None:
+        self.is_disconnected = True
+        self._output.close()
 
     def sweep(self, now: float) -> None:
         """Do what no event of the client or its connection prompts. Call this periodically."""
         connection = self.connection
         if connection.remote is not None and connection.remote.is_forsaken(now):
             self.close()
-        elif connection.has_ended or now >= connection.repeat_at:  # another client may have ended it
-            self.advance()
+        elif connection.has_ended or now >= connection.repeat_at or self._is_stopping:
+            self.advance()  # another client may have ended it, or it may have fallen silent
 
     def advance(self) -> None:
         """Pass on the replies that have arrived, and run further commands."""
@@ -184,10 +193,13 @@ class ProxyClient:
             self.input_bytes -= len(self._input[0])
             self._parse(self._input.popleft())
             connection.advance(now, bool(self._input))
+        is_dismissed = connection.replies.alone is not None and connection.dismiss_if_timed_out(now)
         if connection.has_ended:
             self._drop_input()
         self._own.wake()
-        if connection.replies.ready:
+        if self._is_stopping and connection.is_idle and self._may_continue(now):
+            return  # with its last replies, the client would begin another pipeline
+        if connection.replies.ready and not self.is_disconnected:
             self._output.write(b"".join(connection.replies.take_ready()))
         may_close = self._has_ended or (self._is_stopping and not self._unfinished_bytes)
         if may_close and connection.is_idle and not self._input:
@@ -195,5 +207,11 @@ class ProxyClient:
             if error is not None and not (connection.has_ended or self._parser.hostile):
                 self._output.write(b"-ERR %b\r\n" % error)
             self.close()
+        elif is_dismissed:
+            self._disconnect()
         elif had_input:
             self._output.progressed()
+
+    def _may_continue(self, now: float) -> bool:
+        remote = self.connection.remote
+        return not self._has_ended and remote is not None and now < remote.sent_at + SILENT_SECONDS

@@ -47,6 +47,7 @@ TOTAL_BYTES_MAX: Final = 1024 * 1024 * 1024
 STUCK_SECONDS: Final = 30.0
 """A client must read something within this time if it is being closed, or can't finish writing otherwise."""
 SWEEP_SECONDS: Final = 0.5
+STOP_SWEEP_SECONDS: Final = 0.05
 CLOSING_SECONDS: Final = 1.0
 """A socket stays half-open for this long after its last reply, unless the client closes it."""
 FINISH_SECONDS: Final = 1.0
@@ -180,7 +181,7 @@ class Proxy:
         for step, seconds in (
             (ProxyClient.stop_when_idle, FINISH_SECONDS),
             (ProxyClient.stop, STOP_SECONDS),
-            (ProxyClient.drop_queued, LAST_SECONDS),
+            (ProxyClient.refuse_queued, LAST_SECONDS),
             (ProxyClient.fail_writes, CLOSING_SECONDS),
         ):
             for connection in list(self.connections):
@@ -194,15 +195,19 @@ class Proxy:
 
     async def _until_no_clients(self, seconds: float) -> None:
         end = self.loop.time() + seconds
-        while self.connections and self.loop.time() < end:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        while self.connections and self.loop.time() < end:
+            await asyncio.sleep(STOP_SWEEP_SECONDS)
+            self._sweep_clients()
+
+    def _sweep_clients(self) -> None:
+        now = self.loop.time()
+        for connection in list(self.connections):
+            connection.client.sweep(now)
 
     async def _sweep(self) -> None:
         while True:
             self.upstreams.sweep()
-            now = self.loop.time()
-            for connection in list(self.connections):
-                connection.client.sweep(now)
+            self._sweep_clients()
             self._limit_buffers()
             members = self.upstreams.cluster.root.members
             if members and members[0] != self._leader:

@@ -32,7 +32,9 @@ class Waiting:
         "_is_once",
         "_seconds",
         "has_last",
+        "has_timed_out",
         "is_last",
+        "overtime",
         "sent_at",
     )
 
@@ -43,6 +45,10 @@ class Waiting:
         """True once attempts are sent in that form."""
         self.sent_at = 0.0
         """When the latest attempt was sent."""
+        self.overtime = 0.0
+        """How long the call outlives its deadline, only to find out whether it has run."""
+        self.has_timed_out = False
+        """True once that time has begun."""
         self._seconds = command.seconds
         self._is_once = kind is Kind.ONCE
         self._allowance = 0.0  # the time from the first attempt to the call's deadline

@@ -18,6 +18,7 @@ from balsadb.client.failover.routes import (
     READ,
     WRITE,
 )
+from balsadb.client.failover.workers import PATIENCE_SECONDS
 from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import Command, Kind, unchecked
 from balsadb.client.protocol.history import Pin
@@ -51,6 +52,11 @@ class BlockingCommands:
                 self._remote.await_outcome(call, self._sender.now)
                 deadline = inf
         self._sender.end_wait(call, deadline)
+
+    def has_timed_out(self) -> bool:
+        """Tell whether a pop has failed for its client, and goes on only so that it can be undone."""
+        alone = self._replies.alone
+        return alone is not None and alone.call.wait is not None and alone.call.wait.has_timed_out
 
     def run(self, name: bytes, argv: list[bytes]) -> None:
         """Run a command that may block, or an administrative one."""
@@ -103,10 +109,14 @@ class BlockingCommands:
 
     def _pop(self, argv: list[bytes], command: Command, is_worker: bool) -> None:
         self._wanted_until = self._sender.now + command.seconds + OVERDUE_SECONDS if is_worker else inf
+        pin = Pin(is_fixed=False)
+        command.pin = pin
         call = self._sender.insist(command) if is_worker else self._sender.submit(command)
-        self._pipeline.run_alone(call, partial(self._popped, argv))
+        if call.wait is not None:
+            call.wait.overtime = PATIENCE_SECONDS
+        self._pipeline.run_alone(call, partial(self._popped, argv, pin))
 
-    def _popped(self, argv: list[bytes], pending: Pending) -> list[bytes]:
+    def _popped(self, argv: list[bytes], pin: Pin, pending: Pending) -> list[bytes]:
         call = pending.call
         is_late = self._wanted_until is not None and self._sender.now > self._wanted_until
         self._wanted_until = None
@@ -114,7 +124,10 @@ class BlockingCommands:
             return self._unblocked(pending)
         self._pipeline.end()
         if call.reply not in NULLS:
-            push = self._sender.insist(unchecked(Kind.ONCE, put_back(argv, call.reply)))
+            command = unchecked(Kind.ONCE, put_back(argv, call.reply))
+            command.pin = pin
+            pin.is_fixed = True  # a restored cluster may have the elements already
+            push = self._sender.insist(command, PATIENCE_SECONDS)
             self._pipeline.run_alone(push, partial(self._pushed_back, call.reply), pending.shows)
         return []
 

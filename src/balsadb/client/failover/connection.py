@@ -47,6 +47,9 @@ from balsadb.errors import AuthenticationError
 
 WRONG_PASSWORDS_MAX: Final = 3
 
+_STOPPED: Final = "the proxy has stopped before the cluster answered"
+_NOT_STARTED: Final = b"-CLUSTERDOWN %b\r\n" % _STOPPED.encode()
+
 
 class FailoverConnection:
     """Runs commands through a `Router` with raw replies.
@@ -93,6 +96,8 @@ class FailoverConnection:
         )
         self._by_id = by_id
         self._is_held = False
+        self._refuses = False
+        """True once queued commands no longer run."""
         self._wrong_passwords = 0
         self._redirects = False
         """True at both ends of a CLIENT TRACKING REDIRECT, whose client id does not survive a move."""
@@ -172,7 +177,10 @@ class FailoverConnection:
                     return  # its next attempt is not due yet
             if not self.queued:
                 break
-            self._run_queued(has_more)
+            if self._refuses:
+                self._answer_queued()
+            else:
+                self._run_queued(has_more)
             if not (due and due[0].call.done):  # a resend fails at once
                 break
         transaction = self._transactions.open
@@ -202,9 +210,23 @@ class FailoverConnection:
         """Run no further commands. Those in flight still get their replies."""
         self._pipeline.end()
 
-    def fail_writes(self, reason: str) -> None:
-        """Wait no longer for the writes in flight."""
-        self._pipeline.fail_writes(reason)
+    def refuse_queued(self) -> None:
+        """Like `drop_queued`, but answer those behind a write. A library would resend a cut pipeline."""
+        self._refuses = True
+
+    def fail_writes(self) -> None:
+        """Wait no longer for the commands in flight, if a write of their pipeline may have run."""
+        if self.remote is not None and self.remote.has_written():
+            self._pipeline.fail_calls(_STOPPED)
+
+    def dismiss_if_timed_out(self, now: float) -> bool:
+        """Tell whether to disconnect the client now, although the outcome of its pop is still awaited."""
+        if self.remote is None or self.remote.has_left or not self._blocking.has_timed_out():
+            return False
+        self.remote.dismiss(now)
+        self.drop_queued()
+        self.end(now)
+        return True
 
     def close(self) -> None:
         """Give up all commands. The core is left to the caller."""
@@ -336,6 +358,17 @@ class FailoverConnection:
             self.close()
 
     # ------------------------------------------------------------------ starting commands
+
+    def _answer_queued(self) -> None:
+        if self.replies.due or self._is_held:
+            return
+        if self.remote is None or not self.remote.has_written():
+            self.drop_queued()
+            return
+        self._transactions.refuse(_NOT_STARTED)
+        while self.queued:
+            self.queued.popleft()
+            self.replies.say(_NOT_STARTED)
 
     def _run_queued(self, has_more: bool) -> None:
         queued = self.queued

@@ -74,6 +74,8 @@ class RemoteClient:
         """True after the end of its input. It may still read."""
         self.is_gone = False
         """True if it has left while the cluster kept it waiting, so that nothing may be popped for it."""
+        self.is_dismissed = False
+        """True if its pop has timed out. It is disconnected, and the proxy awaits the outcome alone."""
         self.signs = WorkerSigns(outage.workers, state)
         self.is_returning = False
         """True while the client may be a worker that has failed, and has connected again."""
@@ -153,7 +155,7 @@ class RemoteClient:
         if self.resends.writes and call.wait is None:
             self.resends.note_wait(self.sent_at, now)
         self.answered_at = now
-        if call.error is not None and has_failed(call):
+        if call.error is not None and has_failed(call) and not self.is_dismissed:
             self._note_failed(call, now)
         if has_queued or self._replies.due or self._continues_until:
             for one in calls:
@@ -177,10 +179,22 @@ class RemoteClient:
         if not (isinstance(call.error, NotApplied) and (is_worker or call.command.name in _SET_UP)):
             return
         # A connection error makes a library send the whole pipeline again.
-        if not (self.answered or any(may_have_written(one.call) for one in self._replies.due)):
+        if not self.has_written():
             call.error = Loading(str(call.error))
         elif call.command.name in _SET_UP and call.command.name != b"PING":
             self.expect_resend(now)  # the client is closed, which is a connection error too
+
+    def has_written(self) -> bool:
+        """Tell whether a write of the unfinished pipeline may have run."""
+        return bool(self.answered) or any(may_have_written(one.call) for one in self._replies.due)
+
+    def dismiss(self, now: float) -> None:
+        """Note that the proxy disconnects the client, because its pop has timed out."""
+        self.is_dismissed = True
+        self.has_left = True
+        self._outage.note_failure()
+        self.expect_resend(now)
+        self._note_gone(self._replies.due[0].call, now)
 
     def leave(self, now: float) -> bool:
         """Note the end of the input. Tell whether the commands that are not sent yet must be dropped."""

@@ -81,12 +81,9 @@ class Pipeline:
         self.has_ended = True
         self.queued.clear()
 
-    def fail_writes(self, reason: str) -> None:
-        """Fail the commands in flight, if one of them is a write that may have run."""
-        due = self.replies.due
-        if not any(may_have_written(pending.call) for pending in due):
-            return
-        for pending in due:
+    def fail_calls(self, reason: str) -> None:
+        """Fail the commands in flight."""
+        for pending in self.replies.due:
             call = pending.call
             if not call.done:
                 if not self.replies.is_shared:

@@ -83,10 +83,10 @@ class Sender:
             remote.limit_attempts(call, self.now)
         return call
 
-    def insist(self, command: Command) -> Call:
+    def insist(self, command: Command, seconds_min: float = 0.0) -> Call:
         """Send a command whose attempts go on even if its client leaves."""
         self._lengthen_sessions()
-        call = self.core.submit(command, self.now + self.patience, self._owner, True, False)
+        call = self.core.submit(command, self.now + max(self.patience, seconds_min), self._owner, True, False)
         if self.remote is not None:
             self.remote.exempt(call)
         return call

@@ -135,6 +135,10 @@ class Transaction:
         """Return what the client gets for a MULTI that was refused."""
         return [refusal] * self._shown[0]
 
+    def take_errors(self, error: bytes) -> list[bytes]:
+        """Return an error for each reply that the client expects, if the transaction is never sent."""
+        return [error for shows in self._shown if shows]
+
     def take_replies(self, call: Call) -> list[bytes]:
         """Return the replies before EXEC's that the client expects, from a finished `dry_run` or `whole`."""
         unanswered = self._unanswered()

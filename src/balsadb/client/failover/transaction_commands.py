@@ -40,6 +40,12 @@ class TransactionCommands:
         """Take a MULTI."""
         self.open = Transaction(self._replies.next_shows(), self._pipeline.take_caching())
 
+    def refuse(self, error: bytes) -> None:
+        """End any open transaction with an error. No command may be in flight."""
+        if self.open is not None:
+            self._replies.ready += self.open.take_errors(error)
+            self.open = None
+
     def forget_user(self) -> None:
         """Note that the next MULTI may be that of another user."""
         self._may_begin = False

@@ -97,6 +97,9 @@ class RetryRule:
             call.session.expect(call.sequence)
             call.send_by = inf  # the session answers, and nothing runs
             self._queue.requeue([call])
+        elif call.session is not None and self._context.now >= other.deadline and not self._runs_out(call):
+            call.session.expect(call.sequence)
+            self._queue.requeue([call])
         else:
             self._queue.fail(call, self._gave_up(call))
 
@@ -190,19 +193,32 @@ class RetryRule:
 
     def time_out(self, connections: list[Connection]) -> bool:
         """Fail the calls whose deadline has come, and tell whether one of them was a caller's."""
-        now = self._context.now
         has_failed = False
         # The calls in flight come first: if one is SESSION OPEN, it explains why queued writes time out.
         for connection in connections:
             for call in connection.calls():
-                if not call.done and now >= call.deadline:
+                if not call.done and self._runs_out(call):
                     has_failed |= call.then is None
                     self._queue.fail(call, self._no_reply(call, _too_late(call, connection)))
-        for call in self._queue.take_if(lambda one: now >= one.deadline):
+        for call in self._queue.take_if(self._runs_out):
             has_failed |= call.then is None
             self._queue.fail(call, self._gave_up(call))
         self._queue.find_first_deadline([call for one in connections for call in one.calls()])
         return has_failed
+
+    def _runs_out(self, call: Call) -> bool:
+        """Tell whether a call's time is over. One that was sent begins its overtime first, if it has any."""
+        now = self._context.now
+        if now < call.deadline:
+            return False
+        wait = call.wait
+        if wait is None or not (wait.overtime and call.first_sent) or wait.has_timed_out:
+            return True
+        wait.has_timed_out = True
+        wait.end()
+        call.send_by = -inf
+        call.deadline = now + wait.overtime
+        return False
 
     # ------------------------------------------------------------------ giving up
 

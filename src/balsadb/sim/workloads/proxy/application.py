@@ -62,7 +62,7 @@ class Application:
             self.think()
             return
         self.running, task = chosen
-        if self.socket.is_ending or self.socket.client.is_closed:
+        if self.socket.is_ending or self.socket.client.is_disconnected:
             self.socket = Socket(proxy.clients, proxy.loop, rng, int(proxy.plan.shards))
         self._send(task, next(task))
         if rng.random() < MISHAPS:

@@ -47,7 +47,7 @@ class Socket:
         self._failures_before_pop = (
             self._clients.upstreams.outage.failures if commands[-1][0] == b"BLPOP" else None
         )
-        if self.client.is_closed:
+        if self.client.is_disconnected:
             self.close()
             return
         data = b"".join(map(encode_command, commands))
