@@ -54,7 +54,7 @@ def test_the_documented_permissions_are_those_of_the_calls_that_are_made(bucket,
     bucket.calls.clear()
     find_saved(PLACE)
     verify_backup(made.path)
-    for_reading = re.search(r"`balsadb restore` needs only `(\S+)` and\s`(\S+)`", page).groups()
+    for_reading = re.search(r"`balsadb restore` needs only\s`(\S+)` and\s`(\S+)`", page).groups()
     assert {fake_bucket.PERMISSIONS[call] for call in bucket.calls} == set(for_reading)
 
 
