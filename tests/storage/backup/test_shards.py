@@ -349,6 +349,7 @@ def settings(text: str) -> ClusterSettings:
             [1],
             "maxmemory-policy=allkeys-lru maxmemory-policy-db1=noeviction",
         ),
+        ("", "maxmemory-policy-db1=noeviction", [1], "maxmemory-policy-db1=noeviction"),
         ("maxmemory=5", "maxmemory=9", [1, 2], "maxmemory=14"),
         ("maxmemory=5", "", [1, 2], "maxmemory=0"),
         (
@@ -362,7 +363,46 @@ def settings(text: str) -> ClusterSettings:
 def test_each_database_keeps_its_room_and_its_policy(home, child, databases, merged):
     others = [number for number in range(16) if number not in databases]
     found = merge_settings([(settings(home), others), (settings(child), databases)])
-    assert found.changed == settings(merged).changed
+    assert found.with_derived(()).changed == settings(merged).changed
+
+
+@pytest.mark.parametrize(
+    ("suffix", "change", "limit", "policy"),
+    [
+        ("", "maxmemory-policy noeviction", 9000, b"noeviction"),
+        ("", "maxmemory-policy volatile-ttl", 9000, b"volatile-ttl"),
+        ("", "maxmemory-policy allkeys-lru", 9000, b"volatile-lru"),
+        ("", "maxmemory 0", 0, b"volatile-lru"),
+        ("", "maxmemory 14000", 14000, b"volatile-lru"),
+        ("", "maxmemory 13999", 9000, b"volatile-lru"),
+        ("", "maxmemory-db1 9000, maxmemory 0", 9000, b"volatile-lru"),
+        ("-db1", "maxmemory 0 maxmemory-policy noeviction", 9000, b"volatile-lru"),
+    ],
+)
+def test_a_restored_database_follows_general_settings_that_evict_less(family, suffix, change, limit, policy):
+    family.home.do(0, "CONFIG.SET", "maxmemory", 5000)
+    cache = family.home.split("cache", 1)
+    cache.do(1, "CONFIG.SET", f"maxmemory{suffix}", 9000, f"maxmemory-policy{suffix}", "volatile-lru")
+    family.back_up(cache)
+    new = family.restored()
+    for words in change.split(","):
+        new.do(0, "CONFIG.SET", *words.split())
+    memory = new.machine.state.settings.memory
+    assert (memory.pool_of[1].limit, memory.policies[1]) == (limit, policy)
+
+
+def test_a_backup_at_level_5_has_only_settings_that_its_release_knows(request, monkeypatch):
+    monkeypatch.setattr("shard_kit.NEWEST", 5)
+    family = request.getfixturevalue("family")
+    cache = family.home.split("cache", 1)
+    cache.do(1, "CONFIG.SET", "maxmemory", 9000)
+    assert family.back_up(cache).settings == ((b"maxmemory-db1", b"9000"),)
+
+
+@pytest.mark.parametrize("policies", [("noeviction", "allkeys-lru"), ("allkeys-lru", "noeviction")])
+def test_a_spread_database_evicts_no_keys_that_one_of_its_shards_kept(policies):
+    merged = merge_settings([(settings(f"maxmemory-policy={policy}"), [1]) for policy in policies])
+    assert merged.memory.policies[1] == b"noeviction"
 
 
 def test_the_newest_backup_is_chosen_by_the_logs_and_not_across_a_recovery_of_a_shard(family):

@@ -16,6 +16,8 @@ from balsadb.cli.backup.choice import check_consent, choose, show_saved, unsound
 from balsadb.cli.backup.directories import all_of, moment_of
 from balsadb.cli.backup.text import show_keys, show_missing, show_parts, show_time
 from balsadb.errors import DataError, StorageError, UsageError
+from balsadb.kv.state.cluster_settings import ClusterSettings
+from balsadb.kv.state.memory_limits import DATABASE_SETTINGS
 from balsadb.kv.store.databases import DATABASES
 from balsadb.server.config import Identity, format_members, make_identity, read_config_file
 from balsadb.storage.backup.bucket import is_in_bucket
@@ -147,6 +149,7 @@ def _show(path: str, info: BackupInfo, identity: Identity, same: str) -> None:
         only = "only " * (sum(len(part.databases) for part in info.shards) < DATABASES)
         say(f"The new cluster has no shards. It has {only}the databases of: {'; '.join(show_parts(info))}.")
         say("If it replaces the old cluster, stop the nodes of all old shards before you start it.")
+        _show_own_settings(ClusterSettings(info.settings))
     if info.missing:
         say(f"The data is PARTIAL: it lacks the keys of {show_missing(info)}.")
     if os.stat(f"{directory}/META").st_uid == 0:
@@ -156,6 +159,12 @@ def _show(path: str, info: BackupInfo, identity: Identity, same: str) -> None:
             f"Restore the same {same} for node{'s' * (len(others) > 1)} {', '.join(others)}, then start all "
             "of them with the same --peers or --cluster; the first start needs all of them."
         )
+
+
+def _show_own_settings(settings: ClusterSettings) -> None:
+    own = [b"%b %b" % (name, settings.shown[name]) for name in DATABASE_SETTINGS if settings.is_chosen(name)]
+    if own:
+        say(f"These settings override maxmemory and maxmemory-policy: {b', '.join(own).decode()}.")
 
 
 def _has_several(path: str) -> bool:

@@ -10,7 +10,9 @@ from balsadb.kv.protocol.features import UNSHARED
 from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError
 from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, SETTING_LEVELS
+from balsadb.kv.state.derived_settings import configured
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.store.databases import DATABASES
 
 CONFIG_SET: Final = b"CONFIG.SET"
 EVENTS: Final = b"notify-keyspace-events"
@@ -30,7 +32,9 @@ def set_for_cluster(space: Keyspace, argv: list[bytes]) -> Reply:
         values = {name: CLUSTER_SETTINGS[name].parse(value) for name, value in given.items()}
     except BadSettingError:
         return SYNTAX_ERROR
-    space.change_state(settings=space.state.settings.updated(values))
+    shards = space.state.shards.map
+    databases = shards.owned_by(shards.itself) or tuple(range(DATABASES))
+    space.change_state(settings=configured(space.state.settings, values, databases))
     space.checksum_input.append(space.state.settings.changed)
     space.choose_events(classes)
     return OK

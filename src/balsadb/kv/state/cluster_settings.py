@@ -6,12 +6,12 @@ one, declare it in `CLUSTER_SETTINGS` and give `ClusterSettings` an attribute wi
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
 from balsadb.kv.protocol.setting_types import BadSettingError, Choice, Number, Setting, default_of
-from balsadb.kv.state.memory_limits import MEMORY_SETTINGS, MemoryLimits
+from balsadb.kv.state.memory_limits import DATABASE_SETTINGS, MEMORY_SETTINGS, MemoryLimits
 from balsadb.lua.runtime.limits import (
     SCRIPT_MEMORY,
     SCRIPT_MEMORY_MIN,
@@ -42,6 +42,8 @@ SETTING_LEVELS: Final[Mapping[bytes, int]] = {
 
 _DISKS_FULL: Final = b"disks-full"
 """An entry beside the settings that only the leader sets (`replica/space/room.py`)."""
+DERIVED: Final = b"maxmemory-derived"
+"""An entry beside the settings that names the derived ones (`derived_settings.py`). Clients can read it."""
 
 
 class ClusterSettings:
@@ -59,6 +61,7 @@ class ClusterSettings:
         self.read_leases = self.shown[READ_LEASES] == b"yes"
         """True if the leader may answer reads under a lease (rule R7)."""
         self.memory = MemoryLimits(self.shown)
+        self.derived = self.shown.get(DERIVED, b"").split()
         self.disks_full = _DISKS_FULL in self.shown
         """True while too few voters have room on their disks, so that commands which add data are refused."""
 
@@ -67,17 +70,30 @@ class ClusterSettings:
         others = ClusterSettings(tuple([pair for pair in self.changed if pair[0] != _DISKS_FULL]))
         return others.updated({_DISKS_FULL: b"yes"}) if are_full else others
 
+    def is_chosen(self, name: bytes) -> bool:
+        """Tell whether a user has given a database this limit or policy of its own."""
+        return self.shown[name] != default_of(DATABASE_SETTINGS[name]) and name not in self.derived
+
+    def with_derived(self, names: Iterable[bytes]) -> ClusterSettings:
+        """Return a copy in which these settings are the derived ones, unless they have their defaults."""
+        marked = sorted({name for name in names if self.shown[name] != default_of(DATABASE_SETTINGS[name])})
+        if marked == self.derived:
+            return self
+        others = ClusterSettings(tuple([pair for pair in self.changed if pair[0] != DERIVED]))
+        return others.updated({DERIVED: b" ".join(marked)}) if marked else others
+
     def updated(self, values: Mapping[bytes, bytes]) -> ClusterSettings:
         """Return a copy with new values, which their settings' `parse` has validated."""
         return ClusterSettings(tuple(sorted({**dict(self.changed), **values}.items())))
 
 
 def are_valid(changed: tuple[tuple[bytes, bytes], ...]) -> bool:
-    """Tell whether CONFIG SET could have made these values of `ClusterSettings.changed`."""
+    """Tell whether CONFIG SET and a restore could have made these values of `ClusterSettings.changed`."""
+    values = dict(changed)
+    derived = values.pop(DERIVED, b"").split()
     try:
-        return changed == tuple(
-            [(name, CLUSTER_SETTINGS[name].parse(value)) for name, value in sorted(dict(changed).items())]
-        )
+        parsed = {name: CLUSTER_SETTINGS[name].parse(value) for name, value in values.items()}
+        return changed == DEFAULT_SETTINGS.updated(parsed).with_derived(derived).changed
     except (KeyError, BadSettingError):
         return False
 

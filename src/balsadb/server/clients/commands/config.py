@@ -16,7 +16,7 @@ from balsadb.kv.protocol.event_classes import FOLLOWED, parse_classes, show_clas
 from balsadb.kv.protocol.glob import Glob, is_literal
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError, Number
-from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, FLAGS_APPLIED, SETTING_LEVELS
+from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, DERIVED, FLAGS_APPLIED, SETTING_LEVELS
 from balsadb.kv.state.memory_limits import DATABASE_SETTINGS, LIMIT, POLICY
 from balsadb.kv.store.databases import DATABASES
 from balsadb.server.clients.commands import statistics
@@ -105,7 +105,7 @@ def parameters_of(view: NodeView) -> dict[bytes, bytes]:
     status = view.status()
     host, port = split_address(status.client_address)
     path, mode = status.unix_socket
-    replicated = _replicated(view)
+    replicated = {DERIVED, *_replicated(view)}
     return {
         **_FIXED,
         **view.settings.shown(),

@@ -1,0 +1,40 @@
+"""The limits and policies that a restore has given to single databases, in place of a shard's general ones.
+
+Nobody has chosen such a *derived* setting, so it must not keep evicting after `maxmemory` or
+`maxmemory-policy` was relaxed. But it stays while it protects keys. Settings are marked as derived only from
+feature level 6 on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from balsadb.kv.state.cluster_settings import ClusterSettings
+from balsadb.kv.state.memory_limits import INHERIT, LIMIT, NO_EVICTION, POLICY, of_database
+
+
+def reach_of(policy: bytes) -> int:
+    """Rank a policy by the keys that it may evict: 0 for none, 1 for those with a TTL, 2 for all."""
+    return int(policy != NO_EVICTION) + int(policy.startswith(b"allkeys"))
+
+
+def configured(
+    settings: ClusterSettings, values: Mapping[bytes, bytes], databases: Sequence[int]
+) -> ClusterSettings:
+    """Apply the values of a CONFIG SET, and remove the derived settings of `databases` that they relax."""
+    derived = [name for name in settings.derived if name not in values]
+    removed: dict[bytes, bytes] = {}
+    if POLICY in values:
+        least = max(1, reach_of(values[POLICY]))
+        for name in [of_database(POLICY, number) for number in databases]:
+            if name in derived and reach_of(settings.shown[name]) >= least:
+                removed[name] = INHERIT
+    if LIMIT in values:
+        limits = [of_database(LIMIT, number) for number in databases if of_database(LIMIT, number) in derived]
+        room = sum([int(settings.shown[name]) for name in limits])
+        if any(number in settings.memory.shared.numbers for number in databases):
+            room += settings.memory.shared.limit
+        if not 0 < int(values[LIMIT]) < room:
+            removed.update(dict.fromkeys(limits, b"0"))
+    kept = [name for name in derived if name not in removed]
+    return settings.updated({**removed, **values}).with_derived(kept)
