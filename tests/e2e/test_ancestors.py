@@ -17,7 +17,7 @@ from e2e.test_backup import succeed
 def lineage(server: str) -> tuple[bytes, set[bytes]]:
     with redis.Redis(*parse_address(server), protocol=2) as client:
         wait_until(lambda: client.execute_command("CLERK", "HELLO")[4][0], 60, "a cluster id")
-        own, ancestors = client.execute_command("CLERK", "HELLO")[4]
+        own, ancestors, _ = client.execute_command("CLERK", "HELLO")[4]
     return own, set(ancestors)
 
 
