@@ -44,7 +44,7 @@ class Node(Database):
     def _plain(self, argv):
         if argv[0] in self.forbidden:
             return b"-NOPERM this user may not run that\r\n"
-        if argv[0] == b"LPUSH":
+        if argv[0] in (b"LPUSH", b"RPUSH"):
             return super()._plain([b"APPEND", *argv[1:]])
         if argv[0] == b"SISMEMBER":
             return b":%d\r\n" % (self.data.get(argv[1]) == argv[2])
@@ -110,6 +110,7 @@ class Driver:
 class ModelProxy:
     def __init__(self, for_workers=False):
         self.node = Node()
+        self.lost_pops = []
         self._now = 1.0
         self._drivers = []
         self._programs = []
@@ -122,6 +123,7 @@ class ModelProxy:
                 lambda: self._now,
                 self._drive,
                 for_workers=for_workers,
+                on_lost_pop=lambda _, reason: self.lost_pops.append(reason),
             )
         )
 

@@ -144,3 +144,35 @@ def test_a_stopping_proxy_leaves_only_unsent_writes_to_be_resent(proxy, commands
     assert program.read(0).count(b"-UNKNOWN") == is_sent * commands.count("INCRBY n 1")
     assert program.client.is_closed == is_sent
     assert not program.read(5)
+
+
+@pytest.mark.parametrize(("size", "replies"), [(5000, 20), (1, 1)])
+def test_a_stopping_proxy_waits_longer_only_for_a_large_pipeline(proxy, size, replies):
+    program = proxy.connect()
+    part = f"SET a {'x' * size}"
+    received = program.ask(part, seconds=0.1)
+    program.client.stop_when_idle()
+    program.client.stop_unless_sending()
+    for _ in range(19):
+        received += program.ask(part, seconds=0.1)
+    assert received + program.read() == b"+OK\r\n" * replies
+    assert program.client.is_closed
+
+
+@pytest.mark.parametrize(("first", "errors"), [("INCRBY n 1", 2), ("BLPOP jobs 0", 2), ("GET a", 0)])
+def test_a_stopping_proxy_answers_a_blocking_command_behind_a_write(proxy, first, errors):
+    proxy.node.data[b"jobs"] = b"job"
+    program = proxy.connect()
+    program.client.feed(encoded(first, "BLPOP none 0", "INCRBY m 1"))
+    program.client.stop_when_idle()
+    assert program.read().count(b"-CLUSTERDOWN") == errors
+    assert b"m" not in proxy.node.data
+    assert program.client.is_closed
+
+
+def test_a_worker_that_blocks_after_the_reply_to_its_write_gets_no_error(proxy):
+    program = proxy.connect()
+    assert program.ask("INCRBY n 1", f"SET a {'x' * 5000}", seconds=0.1) == b":1\r\n+OK\r\n"
+    program.client.stop_when_idle()
+    assert not program.ask("BLPOP none 0")
+    assert program.client.is_closed

@@ -199,6 +199,24 @@ def test_a_stopping_proxy_passes_on_what_it_has_popped(cluster, node):
         assert proxy.process.wait(60) == 0
 
 
+@pytest.mark.extra
+def test_a_proxy_that_stops_in_an_outage_waits_to_undo_its_pop(cluster, node):
+    node.ask("RPUSH jobs one two")
+    with local_proxy(cluster.servers) as proxy, Wire(proxy.port) as wire:
+        wire.ask("BLPOP jobs 0")
+        cluster.pause(1)
+        try:
+            wire.send("BLPOP jobs 0")
+            eventually(lambda: proxy.metric("commands_total") == 2)
+            proxy.process.send_signal(signal.SIGTERM)
+            assert wire.read() == b""
+            eventually(lambda: "event=waiting" in proxy.log.read_text())
+        finally:
+            cluster.resume(1)
+        assert proxy.process.wait(60) == 0
+    assert node.ask("LRANGE jobs 0 -1") == b"*1\r\n$3\r\ntwo\r\n"
+
+
 def test_client_kill_at_the_node_closes_an_idle_client(proxy, node):
     with Wire(proxy.port) as wire:
         node.ask(f"CLIENT KILL ID {wire.ask('CLIENT ID')[1:-2].decode()}")

@@ -117,30 +117,37 @@ class ProxyClient:
         """Note the end of the input. The commands received still run, but none blocks or reads for long."""
         self._has_ended = True
         self._own.core.leave(self._clients.upstreams.clock(), 0.0 if is_gone else HALF_CLOSED_SECONDS)
-        self.connection.end(self._clients.upstreams.clock())
+        self.connection.ending.end(self._clients.upstreams.clock())
         self.advance()
 
     def stop_when_idle(self) -> None:
         """Like `stop`, but take the rest of a pipeline. A library would send all of a cut one again."""
         self._is_stopping = True
-        self.connection.stop()
+        self.connection.ending.stop()
         self.advance()
+
+    def stop_unless_sending(self) -> None:
+        """Like `stop`, unless the client is in the middle of a large pipeline."""
+        remote = self.connection.remote
+        is_sending = remote is not None and remote.is_sending_parts(self._clients.upstreams.clock())
+        if not (is_sending or self._has_ended):
+            self.stop()
 
     def stop(self) -> None:
         """Take no more input because the proxy stops, and answer the commands received."""
         self._has_ended = True
-        self.connection.stop()
+        self.connection.ending.stop()
         self.advance()
 
     def refuse_queued(self) -> None:
         """Start no further commands."""
         self._has_ended = True
-        self.connection.refuse_queued()
+        self.connection.ending.refuse_queued()
         self.advance()
 
     def fail_writes(self) -> None:
         """Answer the writes in flight with an error. A library would send them again to the next proxy."""
-        self.connection.fail_writes()
+        self.connection.ending.fail_writes(self._clients.upstreams.clock())
         self.refuse_queued()
 
     def hold(self, holds: bool) -> None:
@@ -193,7 +200,7 @@ class ProxyClient:
             self.input_bytes -= len(self._input[0])
             self._parse(self._input.popleft())
             connection.advance(now, bool(self._input))
-        is_dismissed = connection.replies.alone is not None and connection.dismiss_if_timed_out(now)
+        is_dismissed = connection.replies.alone is not None and connection.ending.dismiss_if_timed_out(now)
         if connection.has_ended:
             self._drop_input()
         self._own.wake()
@@ -207,7 +214,7 @@ class ProxyClient:
             if error is not None and not (connection.has_ended or self._parser.hostile):
                 self._output.write(b"-ERR %b\r\n" % error)
             self.close()
-        elif is_dismissed:
+        elif is_dismissed and not self.is_disconnected:
             self._disconnect()
         elif had_input:
             self._output.progressed()

@@ -53,9 +53,11 @@ CLOSING_SECONDS: Final = 1.0
 FINISH_SECONDS: Final = 1.0
 """How long a stopping proxy takes further input from busy clients."""
 STOP_SECONDS: Final = 4.0
-"""How long it then starts the commands that it has received."""
+"""How long it then starts the commands that it has received, and takes the rest of large pipelines."""
 LAST_SECONDS: Final = 2.0
 """How long it then waits for those in flight."""
+UNDO_SECONDS: Final = 17.0
+"""How long it finally waits for the cluster, to undo pops. Kubernetes allows 30 s for all of these steps."""
 SPARE_FILES: Final = 128
 """File descriptors reserved for shared connections, HTTP and the event loop."""
 
@@ -98,6 +100,9 @@ class Proxy:
             cluster=ClusterMap(
                 lambda text: event_log.say("cluster-changed", "warning", message=text),
                 lambda text: event_log.say("other-shard", "warning", message=text),
+            ),
+            on_lost_pop=lambda database, reason: event_log.say(
+                "pop-lost", "warning", database=database, reason=reason
             ),
         )
         self.clients = Clients(self.upstreams)
@@ -180,13 +185,19 @@ class Proxy:
         """Answer the commands received so far, and close all connections."""
         for step, seconds in (
             (ProxyClient.stop_when_idle, FINISH_SECONDS),
-            (ProxyClient.stop, STOP_SECONDS),
+            (ProxyClient.stop_unless_sending, STOP_SECONDS),
             (ProxyClient.refuse_queued, LAST_SECONDS),
             (ProxyClient.fail_writes, CLOSING_SECONDS),
         ):
             for connection in list(self.connections):
                 step(connection.client)
             await self._until_no_clients(seconds)
+        for connection in list(self.connections):
+            if not connection.client.connection.ending.has_open_pop:
+                connection.abort()
+        if pops := sum(one.client.connection.ending.has_open_pop for one in self.connections):
+            event_log.say("waiting", "warning", reason="popped elements may have to be put back", pops=pops)
+            await self._until_no_clients(UNDO_SECONDS)
         for connection in list(self.connections):
             connection.abort()
         self.upstreams.close()

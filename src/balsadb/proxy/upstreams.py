@@ -15,7 +15,7 @@ from balsadb.client.core.call import Address, Call, ClerkOptions, Random
 from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
 from balsadb.client.core.spread.whole import Whole
-from balsadb.client.failover.outages import Outage
+from balsadb.client.failover.outages import LostPop, Outage
 from balsadb.client.failover.replies import LARGE_REPLY_BYTES
 from balsadb.client.failover.state import ANONYMOUS, Identity
 from balsadb.client.protocol.encoding import NOTHING, Command, Kind
@@ -145,12 +145,13 @@ class Upstreams:
         options: ClerkOptions = OPTIONS,
         for_workers: bool = False,
         cluster: ClusterMap | None = None,
+        on_lost_pop: LostPop | None = None,
     ) -> None:
         self.timeout = timeout
         """How long a command is retried while no node works on it, in seconds."""
         self.clock = clock
         self.drive = drive
-        self.outage = Outage(for_workers)
+        self.outage = Outage(for_workers, on_lost_pop)
         self.cluster = cluster or ClusterMap()
         self.all: dict[Upstream, None] = {}
         self._reading: dict[Identity, Upstream] = {}

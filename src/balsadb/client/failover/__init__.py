@@ -5,6 +5,7 @@ pipeline.py              starts reads and writes, and keeps all commands in orde
 state_commands.py        runs AUTH, SELECT, SUBSCRIBE, WATCH and the like
 blocking.py              runs blocking and administrative commands
 transaction_commands.py  runs MULTI and EXEC
+ending.py                ends the commands when the client leaves or the proxy stops
 put_back.py              undoes a pop whose client has left
 sender.py                hands commands and the state to the core
 routes.py                how each command is run

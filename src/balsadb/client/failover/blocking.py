@@ -5,13 +5,15 @@ from __future__ import annotations
 from functools import partial
 from math import inf
 
+from balsadb.client.core.call import Call
 from balsadb.client.core.waiting import NULLS
 from balsadb.client.failover.outages import OVERDUE_SECONDS
-from balsadb.client.failover.pipeline import Pipeline
-from balsadb.client.failover.put_back import POPS, put_back
+from balsadb.client.failover.pipeline import NOT_RUN, Pipeline
+from balsadb.client.failover.put_back import POPS, next_attempt, put_back
 from balsadb.client.failover.replies import (
     Pending,
     has_failed,
+    may_have_written,
 )
 from balsadb.client.failover.routes import (
     ASK,
@@ -39,6 +41,9 @@ class BlockingCommands:
         """After `end_waits`, until when a blocking command may still be sent."""
         self._wanted_until: float | None = None
         """Set during a pop of a proxy's client. What it takes after this time is put back."""
+        self._is_putting_back = False
+        self._is_behind_write = False
+        """True if a resend of the current command's pipeline would repeat a write."""
 
     def end_waits(self, deadline: float) -> None:
         """Let no command block from now on. Without a finite `deadline`, one that would ends the client."""
@@ -58,6 +63,13 @@ class BlockingCommands:
         alone = self._replies.alone
         return alone is not None and alone.call.wait is not None and alone.call.wait.has_timed_out
 
+    def open_pop(self) -> Pending | None:
+        """Return the pop in flight that may have taken elements, or the write that puts them back."""
+        alone = self._replies.alone
+        if alone is None or self._is_putting_back:
+            return alone
+        return alone if self._wanted_until is not None and may_have_written(alone.call) else None
+
     def run(self, name: bytes, argv: list[bytes]) -> None:
         """Run a command that may block, or an administrative one."""
         try:
@@ -67,6 +79,7 @@ class BlockingCommands:
             return
         command = operation.command
         wait = operation.wait
+        self._is_behind_write = self._remote is not None and self._remote.is_behind_write
         if name == b"CHANGES":
             operation.pinned(Pin())
         if self._remote is not None and wait is not None:
@@ -81,7 +94,7 @@ class BlockingCommands:
             self._pipeline.run_alone(call, partial(self._found_ends, wait), is_shared=shared is not None)
         elif wait is not None and self._remote is not None and self._remote.is_gone:
             self._pipeline.end()
-        elif wait is not None and self._remote is not None and name in POPS and self._waits_end_at == -inf:
+        elif wait is not None and self._remote is not None and name in POPS and not self._remote.has_left:
             self._pop(argv, self._pipeline.cached(wait.command()), self._remote.is_worker())
         elif wait is not None or command.seconds:
             self._block(command if wait is None else wait.command(), self._replies.next_shows())
@@ -115,30 +128,60 @@ class BlockingCommands:
         if call.wait is not None:
             call.wait.overtime = PATIENCE_SECONDS
         self._pipeline.run_alone(call, partial(self._popped, argv, pin))
+        if self._waits_end_at > -inf:
+            self._sender.end_wait(call, self._waits_end_at)
 
     def _popped(self, argv: list[bytes], pin: Pin, pending: Pending) -> list[bytes]:
         call = pending.call
         is_late = self._wanted_until is not None and self._sender.now > self._wanted_until
         self._wanted_until = None
-        if not is_late or call.error is not None:
+        if call.error is not None:
+            if has_failed(call) and may_have_written(call):
+                self._report_loss(call)
+            return self._unblocked(pending)
+        has_elements = call.reply not in NULLS
+        # A client that half-closes does so at once. One that has waited first will not read the reply.
+        has_given_up = self._remote is not None and self._remote.departure is not None
+        if not (is_late or (has_elements and has_given_up)):
             return self._unblocked(pending)
         self._pipeline.end()
-        if call.reply not in NULLS:
-            command = unchecked(Kind.ONCE, put_back(argv, call.reply))
-            command.pin = pin
+        if has_elements:
             pin.is_fixed = True  # a restored cluster may have the elements already
-            push = self._sender.insist(command, PATIENCE_SECONDS)
-            self._pipeline.run_alone(push, partial(self._pushed_back, call.reply), pending.shows)
+            self._put_back([put_back(argv, call.reply)], pin, pending)
         return []
 
-    def _pushed_back(self, popped: bytes, pending: Pending) -> list[bytes]:
+    def _put_back(self, attempts: list[list[bytes]], pin: Pin, pop: Pending) -> None:
+        command = unchecked(Kind.ONCE, attempts[-1])
+        command.pin = pin
+        self._is_putting_back = True
+        push = self._sender.insist(command, PATIENCE_SECONDS)
+        self._pipeline.run_alone(push, partial(self._pushed_back, attempts, pin, pop), pop.shows)
+
+    def _pushed_back(self, attempts: list[list[bytes]], pin: Pin, pop: Pending, push: Pending) -> list[bytes]:
         """Pass on the elements that could not be put back, since the client may only have half-closed."""
-        return pending.reply(popped) if isinstance(pending.call.error, (CommandError, NotApplied)) else []
+        call = push.call
+        self._is_putting_back = False
+        if call.error is None:
+            return []
+        if not has_failed(call) and (words := next_attempt(attempts, call.refusal)):
+            self._put_back([*attempts, words], pin, pop)
+            return []
+        self._report_loss(call)
+        return pop.reply() if isinstance(call.error, (CommandError, NotApplied)) else []
+
+    def _report_loss(self, call: Call) -> None:
+        if self._remote is not None:
+            self._remote.report_lost_pop(str(call.error))
 
     def _unblocked(self, pending: Pending) -> list[bytes]:
         if self._remote is not None and pending.call.error is None and pending.call.kind is Kind.ONCE:
             self._remote.signs.note_pop(pending.call, pending.call.reply not in NULLS)
-        if self._waits_end_at == inf and pending.call.error is None and pending.call.reply in NULLS:
+        is_stopping = self._waits_end_at == inf
+        is_empty = pending.call.error is None and pending.call.reply in NULLS
+        if is_stopping and self._is_behind_write and (is_empty or has_failed(pending.call)):
+            self._pipeline.refuse_queued()  # a library would send all of a cut pipeline to the next proxy
+            return pending.reply(NOT_RUN if is_empty else b"")
+        if is_stopping and is_empty:
             self._pipeline.end()  # the client must not take this for its timeout
             return []
         if self._remote is not None and has_failed(pending.call) and pending.call.kind is not Kind.WRAPPED:

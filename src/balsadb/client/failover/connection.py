@@ -16,6 +16,7 @@ from balsadb.client.core.call import Call
 from balsadb.client.core.router import Router
 from balsadb.client.failover.blocking import BlockingCommands
 from balsadb.client.failover.declarations import check_declaration
+from balsadb.client.failover.ending import Ending
 from balsadb.client.failover.held_call import HeldCall
 from balsadb.client.failover.outages import RemoteClient
 from balsadb.client.failover.pipeline import Pipeline
@@ -46,9 +47,6 @@ from balsadb.client.protocol.error_classes import is_wrong_password
 from balsadb.errors import AuthenticationError
 
 WRONG_PASSWORDS_MAX: Final = 3
-
-_STOPPED: Final = "the proxy has stopped before the cluster answered"
-_NOT_STARTED: Final = b"-CLUSTERDOWN %b\r\n" % _STOPPED.encode()
 
 
 class FailoverConnection:
@@ -94,10 +92,9 @@ class FailoverConnection:
         self._held_call = HeldCall(
             self._pipeline, is_worker if self.remote is None else self.remote.is_worker
         )
+        self.ending = Ending(self._pipeline, self._blocking, self._transactions, self._held_call)
         self._by_id = by_id
         self._is_held = False
-        self._refuses = False
-        """True once queued commands no longer run."""
         self._wrong_passwords = 0
         self._redirects = False
         """True at both ends of a CLIENT TRACKING REDIRECT, whose client id does not survive a move."""
@@ -177,10 +174,10 @@ class FailoverConnection:
                     return  # its next attempt is not due yet
             if not self.queued:
                 break
-            if self._refuses:
-                self._answer_queued()
-            else:
+            if not self._pipeline.refuses:
                 self._run_queued(has_more)
+            elif not self._is_held:
+                self.ending.answer_queued()
             if not (due and due[0].call.done):  # a resend fails at once
                 break
         transaction = self._transactions.open
@@ -192,46 +189,16 @@ class FailoverConnection:
         ):
             self._transactions.dry_run(transaction)
 
-    def end(self, now: float) -> None:
-        """Note the end of the client's input. As at a node, its commands still run, but none blocks."""
-        self._sender.set_time(now)
-        self._held_call.give_up()
-        if self.remote is not None and self.remote.leave(now):
-            self.drop_queued()
-        # The client may be gone, so a late pop would lose its element. A node tries for about as long.
-        self._blocking.end_waits(now + self.core.options.answer_timeout)
-
-    def stop(self) -> None:
-        """Like `end`, for a client that still reads. A command that would block ends it without a reply."""
-        self._held_call.give_up()
-        self._blocking.end_waits(inf)
-
     def drop_queued(self) -> None:
         """Run no further commands. Those in flight still get their replies."""
         self._pipeline.end()
-
-    def refuse_queued(self) -> None:
-        """Like `drop_queued`, but answer those behind a write. A library would resend a cut pipeline."""
-        self._refuses = True
-
-    def fail_writes(self) -> None:
-        """Wait no longer for the commands in flight, if a write of their pipeline may have run."""
-        if self.remote is not None and self.remote.has_written():
-            self._pipeline.fail_calls(_STOPPED)
-
-    def dismiss_if_timed_out(self, now: float) -> bool:
-        """Tell whether to disconnect the client now, although the outcome of its pop is still awaited."""
-        if self.remote is None or self.remote.has_left or not self._blocking.has_timed_out():
-            return False
-        self.remote.dismiss(now)
-        self.drop_queued()
-        self.end(now)
-        return True
 
     def close(self) -> None:
         """Give up all commands. The core is left to the caller."""
         self.drop_queued()
         self._forget_id()
+        if self.remote is not None and self.ending.has_open_pop:
+            self.remote.report_lost_pop("the proxy has given up before the cluster answered")
         for pending in [] if self.replies.is_shared else self.replies.due:
             self.has_written = self.has_written or may_have_written(pending.call)
             self._sender.abandon(pending.call)
@@ -358,17 +325,6 @@ class FailoverConnection:
             self.close()
 
     # ------------------------------------------------------------------ starting commands
-
-    def _answer_queued(self) -> None:
-        if self.replies.due or self._is_held:
-            return
-        if self.remote is None or not self.remote.has_written():
-            self.drop_queued()
-            return
-        self._transactions.refuse(_NOT_STARTED)
-        while self.queued:
-            self.queued.popleft()
-            self.replies.say(_NOT_STARTED)
 
     def _run_queued(self, has_more: bool) -> None:
         queued = self.queued

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from math import inf
-from typing import Final
+from typing import Final, TypeAlias
 
 from balsadb.client.core.call import Call
 from balsadb.client.core.spread.whole import limit_sending
+from balsadb.client.core.waiting import NULLS
 from balsadb.client.failover.errors import Loading
 from balsadb.client.failover.replies import Replies, failed_call, has_failed, may_have_written
 from balsadb.client.failover.resends import BACKOFF_SECONDS, RESENT, WAITED_SECONDS, Departure, Resends
@@ -36,11 +38,15 @@ _ANY_DATABASE: Final = -1
 _ONCE: Final = Kind.ONCE
 _SET_UP: Final = frozenset([b"AUTH", b"CLIENT", b"HELLO", b"PING", b"SELECT", *SUBSCRIBING])
 
+LostPop: TypeAlias = Callable[[int, str], None]
+"""Takes the database of a pop whose elements may be lost, and the reason."""
+
 
 class Outage:
     """What the clients of one proxy have met."""
 
-    def __init__(self, all_are_workers: bool = False) -> None:
+    def __init__(self, all_are_workers: bool = False, on_lost_pop: LostPop | None = None) -> None:
+        self.on_lost_pop = on_lost_pop
         self.workers = Workers(all_are_workers)
         self.resends = Resends()
         self.failures = 0
@@ -75,7 +81,9 @@ class RemoteClient:
         self.is_gone = False
         """True if it has left while the cluster kept it waiting, so that nothing may be popped for it."""
         self.is_dismissed = False
-        """True if its pop has timed out. It is disconnected, and the proxy awaits the outcome alone."""
+        """True if the proxy has disconnected it, and awaits the outcome of its pop alone."""
+        self.is_behind_write = False
+        """True if its unanswered commands were sent before the reply to a write that may have run."""
         self.signs = WorkerSigns(outage.workers, state)
         self.is_returning = False
         """True while the client may be a worker that has failed, and has connected again."""
@@ -144,6 +152,10 @@ class RemoteClient:
         is_part = size >= PART_BYTES_MIN or self._continues_until == inf
         self._continues_until = inf if is_cut else now + PART_SECONDS if is_part else 0.0
 
+    def is_sending_parts(self, now: float) -> bool:
+        """Tell whether the latest input looks like a part of a large pipeline."""
+        return now < self._continues_until
+
     def note_blocking(self) -> None:
         """Record that the client has sent a blocking command."""
         self._has_blocked = True
@@ -157,7 +169,11 @@ class RemoteClient:
         self.answered_at = now
         if call.error is not None and has_failed(call) and not self.is_dismissed:
             self._note_failed(call, now)
-        if has_queued or self._replies.due or self._continues_until:
+        has_more = has_queued or len(self._replies.due) > 0
+        self.is_behind_write = has_more and (
+            self.is_behind_write or any(_may_have_changed(one) for one in calls)
+        )
+        if has_more or self._continues_until:
             for one in calls:
                 if _is_guarded(one.command) and may_have_written(one):
                     self.answered.append(self._fingerprint(one.command))
@@ -186,10 +202,17 @@ class RemoteClient:
 
     def has_written(self) -> bool:
         """Tell whether a write of the unfinished pipeline may have run."""
-        return bool(self.answered) or any(may_have_written(one.call) for one in self._replies.due)
+        if self.answered or self.is_behind_write:
+            return True
+        return any(may_have_written(one.call) for one in self._replies.due)
+
+    def report_lost_pop(self, reason: str) -> None:
+        """Report that a pop's elements may neither have reached the client nor have been put back."""
+        if self._outage.on_lost_pop is not None:
+            self._outage.on_lost_pop(self._state.database, reason)
 
     def dismiss(self, now: float) -> None:
-        """Note that the proxy disconnects the client, because its pop has timed out."""
+        """Note that the proxy disconnects the client, because its pop has timed out or the proxy stops."""
         self.is_dismissed = True
         self.has_left = True
         self._outage.note_failure()
@@ -276,6 +299,11 @@ def _is_unserved(call: Call) -> bool:
 
 def _is_overdue(call: Call, now: float) -> bool:
     return call.wait is not None and now >= call.first_sent + call.command.seconds + WAITED_SECONDS
+
+
+def _may_have_changed(call: Call) -> bool:
+    found_nothing = call.wait is not None and call.error is None and call.reply in NULLS
+    return call.command.kind is _ONCE and may_have_written(call) and not found_nothing
 
 
 def _is_guarded(command: Command) -> bool:

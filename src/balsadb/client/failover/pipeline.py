@@ -21,6 +21,10 @@ _ONCE: Final = Kind.ONCE
 _CONFIG_OR_SCRIPT: Final = 6
 """The length of the only names of administrative commands that come here."""
 
+STOPPED: Final = "the proxy has stopped before the cluster answered"
+NOT_RUN: Final = b"-CLUSTERDOWN %b\r\n" % STOPPED.encode()
+MAY_HAVE_RUN: Final = b"-UNKNOWN %b\r\n" % STOPPED.encode()
+
 
 class Pipeline:
     """Starts commands so that they take effect in their order, however often they are retried."""
@@ -32,6 +36,8 @@ class Pipeline:
         self.queued: deque[list[bytes]] = deque()
         self.has_ended = False
         """True once no more commands are taken."""
+        self.refuses = False
+        """True once queued commands no longer run."""
         self._caching = b""
         """An encoded CLIENT CACHING. It applies to the next command, so it is repeated in every attempt."""
 
@@ -80,6 +86,10 @@ class Pipeline:
         """Run no further commands. Those in flight still get their replies."""
         self.has_ended = True
         self.queued.clear()
+
+    def refuse_queued(self) -> None:
+        """Start no further commands, but leave them in the queue to be answered."""
+        self.refuses = True
 
     def fail_calls(self, reason: str) -> None:
         """Fail the commands in flight."""

@@ -132,6 +132,16 @@ def is_of_full_disks(text: bytes) -> bool:
     return text == DISKS_FULL.text
 
 
+def is_of_no_room(text: bytes) -> bool:
+    """Tell whether an error refuses a write because of `maxmemory` or full disks."""
+    return text.startswith(b"OOM ")
+
+
+def is_of_permissions(text: bytes) -> bool:
+    """Tell whether an error says that the user may not run a command."""
+    return text.startswith(b"NOPERM ")
+
+
 def is_of_used_number(text: bytes) -> bool:
     """Tell whether an error says that the session has run another command with this sequence number."""
     return text.startswith(b"ERR the sequence number was used ")
