@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import ssl
 import time
 import warnings
@@ -190,3 +191,17 @@ def test_a_crowd_that_says_nothing_holds_no_more_files_than_there_is_room_for(ma
     began = time.monotonic()
     playing(make_loop, scenario, certificates, room=5)
     assert time.monotonic() - began < listener.HANDSHAKE_SECONDS_MAX, "they have gone by themselves"
+
+
+@pytest.mark.parametrize("make_loop", LOOPS)
+def test_a_backlog_of_abandoned_connections_takes_few_turns(make_loop, certificates):
+    abandoned = 80
+
+    async def scenario(port: Port) -> None:
+        for _ in range(abandoned):
+            socket.create_connection(("127.0.0.1", port.port)).close()
+        for _ in range(abandoned // 2):
+            await asyncio.sleep(0)
+        assert len(port.refused) == abandoned
+
+    playing(make_loop, scenario, certificates)

@@ -21,6 +21,8 @@ from balsadb.util.validity import Certificate
 
 ACCEPT_PAUSE_SECONDS = 0.5
 """Pause after `accept` has failed, as when the process is out of file descriptors."""
+ACCEPT_BATCH_MAX = 32
+"""Limit on the connections that are accepted in one turn of the event loop."""
 PLAIN_BYTES_MAX = 8_192
 """How much is read from a caller that does not speak TLS."""
 _HANDSHAKE_RECORD = b"\x16\x03"
@@ -114,11 +116,25 @@ class TlsListener:
             try:
                 connection, _ = await loop.sock_accept(listening)
                 self._begin(connection)
+                self._accept_waiting(listening)
             except OSError:
                 await asyncio.sleep(ACCEPT_PAUSE_SECONDS)
             except Exception as error:  # keep accepting, or the node would look dead to its callers
                 event_log.unexpected("a connection could not be accepted", error)
                 await asyncio.sleep(ACCEPT_PAUSE_SECONDS)
+
+    def _accept_waiting(self, listening: socket.socket) -> None:
+        """Accept further connections, but so few that none is evicted because of that.
+
+        uvloop accepts one per turn. If turns are slow, callers time out and return faster than that.
+        """
+        while len(self._arriving) < min(ACCEPT_BATCH_MAX, self._room() // 4):
+            try:
+                connection, _ = listening.accept()
+            except BlockingIOError:
+                return
+            connection.setblocking(False)
+            self._begin(connection)
 
     def _begin(self, connection: socket.socket) -> None:
         """Start a connection's TLS handshake, and cancel the oldest handshakes if too many are running."""
