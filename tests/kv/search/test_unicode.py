@@ -50,7 +50,7 @@ CASES = [
     ("customer\u2019s", "", "ac"),
     ("customer's", "", "ac"),
     ("cafe -customer\u2019s", "", "be"),
-    ("cafe\u3000-customer", "", "be"),
+    ("cafe\u3000-customer", "", "c"),
     ("@t:cafe\u00a0-@t:customer", "DIALECT 2", "be"),
     ("café-crème'", "", "bc"),
     ("customer\u2019s refund", "SLOP 0", "a"),

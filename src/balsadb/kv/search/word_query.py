@@ -35,18 +35,12 @@ SUFFIX: Final = re.compile(rb"\*(?=[\w\x80-\xff\\$])")
 OPTIONAL_WORDS_MAX: Final = 3
 """How many words of a phrase may be stop words or not, depending on their accents. Each doubles its cost."""
 
-_WIDE_SPACE: Final = "\N{IDEOGRAPHIC SPACE}".encode()
-"""East Asian keyboards type it, so a negation begins and ends at it. Elsewhere it is part of a word."""
-_AFTER_NEGATION: Final = re.compile(rb"(?<=-)(?<![\w\x80-\xff]-)(?!%b)|(?<=%b-)(?!%b)" % ((_WIDE_SPACE,) * 3))
-_NEGATED_WORD: Final = Repetition(rb"\w+|(?!%b)[\x80-\xff][\x80-\xbf]*|\\[^\0]" % _WIDE_SPACE)
 _ATTRIBUTES: Final = re.compile(rb"[\s)]*=>\s*\{")
 _FUZZY: Final = re.compile(rb"%%{1,%d}" % DISTANCE_MAX)
 _MEANINGLESS: Final = rb"[\s,.!#&+/<>?^`\x00-\x1f\x7f]+|=(?!>)|AND(?=\s+[-@(~])"
 """Clients write AND, which Redis skips as a stop word."""
 _ASCII_PUNCTUATION: Final = Repetition(_MEANINGLESS + rb"|(?<=[\w\x80-\xff])['-](?=[\w\x80-\xff])|(?<=\w)'")
-_UNICODE_PUNCTUATION: Final = Repetition(
-    _MEANINGLESS + rb"|(?<=[\w\x80-\xff])(?:'|(?<!%b)-(?=[\w\x80-\xff])|-(?=%b))" % (_WIDE_SPACE, _WIDE_SPACE)
-)
+_UNICODE_PUNCTUATION: Final = Repetition(_MEANINGLESS + rb"|(?<=[\w\x80-\xff])(?:'|-(?=[\w\x80-\xff]))")
 _PROSE_ESCAPE: Final = re.compile(rb"""\\[ !"'(),:;?]|(?<=[^ ])\\[-.]""")
 """Escaped punctuation of sentences. That of `c\\+\\+`, `\\.net` and `\\-1` is part of their meaning."""
 _INNER_ESCAPES: Final = re.compile(rb"(?<=[\w\x80-\xff])(?:\\[-.:/@?=&#%+~]){1,3}(?=[\w\x80-\xff])")
@@ -101,9 +95,7 @@ class WordParser:
         marks = scanner.match(_FUZZY) or scanner.match(SUFFIX)
         is_parameter = scanner.sees(PARAMETER)
         is_fuzzy = marks.startswith(b"%")
-        text = scanner.value(
-            WORD if self._is_ascii or marks or not scanner.sees(_AFTER_NEGATION) else _NEGATED_WORD
-        )
+        text = scanner.value(WORD)
         if is_fuzzy:
             scanner.expect(marks)
             return self._fuzzy(text, len(marks))
