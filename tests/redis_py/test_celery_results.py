@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
+
 import pytest
 import redis
 
@@ -87,3 +90,33 @@ def test_the_second_look_repeats_no_progress_report(app):
     while consumer._second_looks:
         consumer.drain_events(timeout=0.1)
     assert seen == []
+
+
+def test_unread_results_do_not_pile_up_and_a_kept_one_still_arrives(app, monkeypatch):
+    monkeypatch.setattr("balsadb.redis.celery.UNREAD_MAX", 10)
+    consumer = app.backend.result_consumer
+    early = app.send_task("job")
+    late = app.send_task("job")
+    app.backend.store_result(early.id, 7, "SUCCESS")
+    for number in range(100):
+        consumer.consume_from(str(number))
+        consumer.cancel_for(str(number))
+    assert len(consumer._pubsub.channels) <= 10
+    assert len(consumer._pubsub.connection._conversation._inbox) <= 20
+    assert early.get(timeout=PATIENCE_SECONDS) == 7
+    assert late.get(timeout=PATIENCE_SECONDS, on_interval=finisher(app, late)) == 7
+
+
+SENDER = """
+import sys
+import balsadb.redis.celery
+from celery import Celery, chord
+
+app = Celery(broker=sys.argv[1], backend=sys.argv[1])
+results = [chord([app.signature("job")], app.signature("job")).delay() for _ in range(3)]
+"""
+
+
+def test_a_program_with_unread_results_exits_quietly(url):
+    require_package("celery")
+    assert subprocess.check_output([sys.executable, "-c", SENDER, url], stderr=subprocess.STDOUT) == b""

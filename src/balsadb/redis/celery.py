@@ -12,6 +12,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import cached_property, partial
+from sys import is_finalizing
 from time import monotonic
 from typing import Any, Final
 
@@ -37,6 +38,8 @@ from balsadb.redis.settings import split_query
 
 SUBSCRIBE_SECONDS: Final = 1.0
 """How long a change of the subscription may hold a program that does not wait for a result yet."""
+UNREAD_MAX: Final = 4096
+"""A subscription is replaced once this many results were given up since anybody has read from it."""
 
 
 class Results(PubSub):
@@ -76,15 +79,28 @@ class Consumer(ResultConsumer):
         super().__init__(*args, **named)
         self._second_looks: deque[tuple[float, bytes]] = deque()  # when each is due, and at which key
         self._changes = Budget(SUBSCRIBE_SECONDS)
-        self._is_stale = False  # whether a change of the subscription has failed
+        self._is_stale = False  # whether the subscription may lack some of `subscribed_to`
+        self._unread = 0
 
     def consume_from(self, task_id: str) -> None:
         """Subscribe to a result. Celery does so before it sends the task."""
         with setting(budget, self._changes):
+            if self._unread >= UNREAD_MAX:
+                self._drop_unread()
             super().consume_from(task_id)
+
+    def _drop_unread(self) -> None:
+        """Free the confirmations and results that pile up in a program that only sends tasks."""
+        self._unread = 0
+        self.stop()
+        self._is_stale = True
 
     def cancel_for(self, task_id: str) -> None:
         """Unsubscribe from a result. Celery does so wherever an `AsyncResult` is garbage collected."""
+        if is_finalizing():
+            return  # redis-py may have closed the subscription, and can no longer connect
+        if self._get_key_for_task(task_id) in self.subscribed_to:
+            self._unread += 1
         call_within(setting(budget, self._changes), partial(super().cancel_for, task_id))
 
     @contextlib.contextmanager
@@ -108,6 +124,7 @@ class Consumer(ResultConsumer):
 
     def drain_events(self, timeout: float | None = None) -> None:
         """Wait only briefly. Celery polls the socket itself, and meanwhile no silence would be noticed."""
+        self._unread = 0
         if self._is_stale:
             self.backend.client.connection_pool.disconnect(inuse_connections=False)  # Celery only drops them
             self._ensure(self._reconnect_pubsub, ())
