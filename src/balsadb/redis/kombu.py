@@ -16,6 +16,7 @@ from kombu.transport import TRANSPORT_ALIASES
 from kombu.transport import redis as theirs
 
 from balsadb.redis import connection as ours
+from balsadb.redis.kombu_bindings import Binding
 from balsadb.redis.kombu_delivery import Delivery
 from balsadb.redis.kombu_limits import ALLOW_OOM, Exempting, despite_limits
 from balsadb.redis.kombu_poller import Poller
@@ -24,6 +25,7 @@ from balsadb.redis.kombu_settings import OPTIONS, OWN_SCHEMES, configure, load_p
 from balsadb.redis.kombu_take import Taking
 from balsadb.redis.kombu_timeouts import timed
 from balsadb.redis.kombu_unacked import QoS
+from balsadb.redis.shared_topology import SharedTopology
 
 
 class Connection(Exempting, ours.Connection):
@@ -34,11 +36,10 @@ class SSLConnection(Exempting, ours.SSLConnection):
     """A TLS connection of the transport."""
 
 
-class Channel(Sending, Taking):
+class Channel(Sending, Taking, Binding):
     """kombu's Redis channel, with failover connections."""
 
     QoS = QoS
-    _queue_bind = despite_limits(theirs.Channel._queue_bind)
     connection_class = Connection
     connection_class_ssl = SSLConnection
     socket_timeout = 60.0
@@ -110,6 +111,8 @@ class Transport(theirs.Transport):
         configure(client)
         super().__init__(client, **options)
         self.cycle = Poller()
+        self.bound_at = SharedTopology.moves
+        """The number of moves at which the cluster was known to have all declared bindings."""
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:
         """Let an event loop wait for messages."""

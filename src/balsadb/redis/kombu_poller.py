@@ -20,6 +20,8 @@ from kombu.transport.redis import MultiChannelPoller
 from kombu.utils.eventio import READ
 from redis import ResponseError
 
+from balsadb.redis.errors import NotApplied, OutcomeUnknown
+
 CHECK_SECONDS: Final = 0.1
 """How often a waiting worker lets its connections check for silence and send their retries."""
 
@@ -100,6 +102,8 @@ class Poller(MultiChannelPoller):
     def find_ready(self) -> Iterator[Place]:
         """Let each waiting connection proceed, and yield those whose reply can be handled."""
         for channel in list(self._channels):
+            with contextlib.suppress(NotApplied, OutcomeUnknown):  # the next check tries again
+                channel.renew_bindings()
             for name, kind in ("client", "BRPOP"), ("subclient", "LISTEN"):
                 client = vars(channel).get(name)  # both are created on first use
                 if _waits(client) and self._has_reply(channel, client, kind):

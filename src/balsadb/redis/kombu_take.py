@@ -246,11 +246,6 @@ class Taking(theirs.Channel):
         if self._sent == "take":
             for number in range(1, self._batch + 1):
                 self.qos.restore_by_tag(f"{self._tags}-{number}", was_delivered=False)
-        for queue in self.active_queues:  # a restored cluster may lack their bindings
-            for exchange, key, arguments in self.state.queue_bindings(queue):
-                self._queue_bind(
-                    exchange, *self.typeof(exchange).prepare_bind(queue, exchange, key, arguments)
-                )
 
     def _keep(self, reply: list[Any]) -> None:
         number, more, *pairs = reply

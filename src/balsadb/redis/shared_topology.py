@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import struct
 from mmap import mmap
-from typing import Final
+from typing import ClassVar, Final
 
 from balsadb.client.config.log import warn
 from balsadb.client.core.call import Address
 from balsadb.client.core.cluster.cluster_map import ClusterMap
+from balsadb.client.core.cluster.hello import Origin
 from balsadb.client.failover.connection import FailoverConnection
 
 _SILENCE: Final = struct.Struct("dH255p")
@@ -23,6 +24,9 @@ only makes a process avoid a server needlessly, or find the silence by itself.""
 
 class SharedTopology(ClusterMap):
     """A `ClusterMap` that exchanges the latest silent server with its forks."""
+
+    moves: ClassVar[int] = 0
+    """How often this process has left any cluster for another, such as a restored one."""
 
     def __init__(self) -> None:
         super().__init__(warn)
@@ -35,6 +39,11 @@ class SharedTopology(ClusterMap):
         super().fell_silent(address, now)
         self._seen = _SILENCE.pack(now, address[1], address[0].encode())
         _latest[:] = self._seen
+
+    def move_to(self, origin: Origin) -> None:
+        """Accept a foreign node, and count the move."""
+        SharedTopology.moves += 1
+        super().move_to(origin)
 
     def refresh(self) -> None:
         """Learn what another process has recorded."""

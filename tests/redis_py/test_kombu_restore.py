@@ -1,0 +1,86 @@
+"""Exchanges still reach their queues after the restore of a backup that is older than the bindings."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from contextlib import suppress
+
+import pytest
+import redis
+
+from balsadb.testing import LocalCluster
+from e2e.load import wait_until
+from installed import require_package
+
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
+
+
+def run(*words):
+    subprocess.run([sys.executable, "-m", "balsadb", *words], check=True)
+
+
+@pytest.fixture
+def kombu():
+    require_package("kombu")
+    import kombu
+
+    import balsadb.redis.kombu  # noqa: F401
+
+    return kombu
+
+
+@pytest.fixture
+def node():
+    with LocalCluster(nodes=1) as node:
+        run("backup", node.directory / "empty.balsa", "--servers", node.servers[0])
+        yield node
+
+
+@pytest.fixture
+def direct(node):
+    with redis.Redis.from_url(f"redis://{node.servers[0]}") as client:
+        yield client
+
+
+@pytest.fixture
+def connection(kombu, node):
+    with kombu.Connection(f"balsadb://{node.servers[0]}") as connection:
+        yield connection
+
+
+def restore(node):
+    node.kill()
+    shutil.rmtree(node.nodes[1].data_dir)
+    run("restore", node.directory / "empty.balsa", "--config", node.nodes[1].config_path)
+    node.start()
+    node.wait_ready()
+
+
+def test_the_first_message_reaches_the_queues_that_its_sender_has_declared(kombu, node, direct, connection):
+    exchange = kombu.Exchange("orders", "topic")
+    queues = [kombu.Queue(name, exchange, "order.#") for name in ("billing", "mail", "deleted")]
+    producer = connection.Producer(exchange=exchange)
+    producer.publish("before", "order.new", declare=list(queues))  # kombu appends the exchange
+    queues[2](connection).delete()
+    restore(node)
+    producer.publish("after", "order.new", declare=queues[:2])
+    assert [direct.llen(queue.name) for queue in queues] == [1, 1, 0]
+
+
+def test_a_worker_that_was_busy_binds_its_queue_again(kombu, node, direct, connection):
+    queue = kombu.Queue("billing", kombu.Exchange("orders"), "new")
+    taken = []
+
+    def is_bound():
+        with suppress(TimeoutError):
+            connection.drain_events(timeout=0.1)
+        return direct.exists("_kombu.binding.orders")
+
+    with connection.Consumer(queue, on_message=taken.append, prefetch_count=1):
+        connection.Producer().publish("before", "billing")
+        connection.drain_events(timeout=30)
+        restore(node)
+        taken[0].ack()
+        wait_until(is_bound, 20, "the binding")
