@@ -53,7 +53,7 @@ def test_a_stopping_proxy_undoes_a_pop_after_it_has_closed_the_client(model, con
     client = consumer.client
     model.node.fails_after_pop = True
     if moment == "pops after the signal":
-        consumer.ask("GET a", seconds=0.1)
+        consumer.ask("CLIENT SETNAME a", seconds=0)  # an idle client would be closed
         client.stop_when_idle()
     around = ["DEL a"] * (moment == "has written")
     consumer.ask(*around, "BLPOP jobs 1", *around, seconds=1)

@@ -93,7 +93,7 @@ def test_a_failed_set_up_shortens_only_those_of_its_database(proxy):
     assert not other.ask("CLIENT SETNAME c", seconds=2)
 
 
-@pytest.mark.parametrize(("cut", "pause"), [(0, 0), (0, 0.2), (20, 0.5)])
+@pytest.mark.parametrize(("cut", "pause"), [(0, 0), (20, 0.5)])
 def test_a_stopping_proxy_takes_the_rest_of_a_pipeline(proxy, cut, pause):
     program = proxy.connect()
     command = encoded("INCRBY n 1")
@@ -105,12 +105,13 @@ def test_a_stopping_proxy_takes_the_rest_of_a_pipeline(proxy, cut, pause):
     assert program.client.is_closed
 
 
-def test_a_stopping_proxy_sends_the_last_reply_only_as_it_closes(proxy):
+@pytest.mark.parametrize("rest", [[], ["SET a x"], [f"SET a {'x' * 5000}"]], ids=["one", "two", "large"])
+def test_a_stopping_proxy_delays_no_reply(proxy, rest):
+    """A client with a short timeout would send the write to the next proxy."""
     program = proxy.connect()
-    assert program.ask("INCRBY n 1", seconds=0.1) == b":1\r\n"
+    program.client.feed(encoded("INCRBY n 1", *rest))
     program.client.stop_when_idle()
-    assert not program.ask("INCRBY n 1", seconds=0.1)
-    assert program.read(0.3) == b":2\r\n"
+    assert program.read(0.05) == b":1\r\n" + b"+OK\r\n" * len(rest)
     assert program.client.is_closed
 
 
@@ -149,13 +150,13 @@ def test_a_stopping_proxy_leaves_only_unsent_writes_to_be_resent(proxy, commands
 @pytest.mark.parametrize(("size", "replies"), [(5000, 20), (1, 1)])
 def test_a_stopping_proxy_waits_longer_only_for_a_large_pipeline(proxy, size, replies):
     program = proxy.connect()
-    part = f"SET a {'x' * size}"
-    received = program.ask(part, seconds=0.1)
+    part = encoded(f"SET a {'x' * size}")
+    program.client.feed(part)
     program.client.stop_when_idle()
     program.client.stop_unless_sending()
     for _ in range(19):
-        received += program.ask(part, seconds=0.1)
-    assert received + program.read() == b"+OK\r\n" * replies
+        program.client.feed(part)
+    assert program.read() == b"+OK\r\n" * replies
     assert program.client.is_closed
 
 
@@ -173,6 +174,7 @@ def test_a_stopping_proxy_answers_a_blocking_command_behind_a_write(proxy, first
 def test_a_worker_that_blocks_after_the_reply_to_its_write_gets_no_error(proxy):
     program = proxy.connect()
     assert program.ask("INCRBY n 1", f"SET a {'x' * 5000}", seconds=0.1) == b":1\r\n+OK\r\n"
+    program.client.feed(encoded("BLPOP none 0"))
     program.client.stop_when_idle()
-    assert not program.ask("BLPOP none 0")
+    assert not program.read()
     assert program.client.is_closed

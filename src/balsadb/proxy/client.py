@@ -40,8 +40,6 @@ class Clients:
 
 HALF_CLOSED_SECONDS: Final = 30.0
 """How long a read may go on after a half-close. Its node stops it sooner if it has other long reads."""
-SILENT_SECONDS: Final = 0.25
-"""A stopping proxy takes a pipeline for complete when its client has sent nothing for this long."""
 _PIECE_BYTES: Final = 64 * 1024
 """Input is parsed this much at a time, when it is needed. Parsed commands take many times the memory."""
 
@@ -182,8 +180,8 @@ class ProxyClient:
         connection = self.connection
         if connection.remote is not None and connection.remote.is_forsaken(now):
             self.close()
-        elif connection.has_ended or now >= connection.repeat_at or self._is_stopping:
-            self.advance()  # another client may have ended it, or it may have fallen silent
+        elif connection.has_ended or now >= connection.repeat_at:
+            self.advance()  # another client may have ended it
 
     def advance(self) -> None:
         """Pass on the replies that have arrived, and run further commands."""
@@ -204,8 +202,6 @@ class ProxyClient:
         if connection.has_ended:
             self._drop_input()
         self._own.wake()
-        if self._is_stopping and connection.is_idle and self._may_continue(now):
-            return  # with its last replies, the client would begin another pipeline
         if connection.replies.ready and not self.is_disconnected:
             self._output.write(b"".join(connection.replies.take_ready()))
         may_close = self._has_ended or (self._is_stopping and not self._unfinished_bytes)
@@ -218,7 +214,3 @@ class ProxyClient:
             self._disconnect()
         elif had_input:
             self._output.progressed()
-
-    def _may_continue(self, now: float) -> bool:
-        remote = self.connection.remote
-        return not self._has_ended and remote is not None and now < remote.sent_at + SILENT_SECONDS
