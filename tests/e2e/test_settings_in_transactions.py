@@ -7,6 +7,7 @@ import redis
 
 import balsadb.redis
 from balsadb.testing import LocalCluster
+from proxy.wire import eventually
 
 POLICY = "maxmemory-policy"
 
@@ -74,3 +75,10 @@ def test_a_retry_gets_the_first_reply_and_the_change_feed_stays_on(client):
     assert transaction(1, "KA") == transaction(1, "KA") == [b"OK", 1]
     assert transaction(2, "Kl") == [b"OK", 2]
     assert client.config_get("notify-keyspace-events") == {"notify-keyspace-events": "ldK"}
+
+
+def test_the_log_says_how_to_end_eviction_in_a_database_with_its_own_policy(cluster, client):
+    client.config_set("maxmemory-db1", "1mb", f"{POLICY}-db1", "allkeys-lru")
+    client.pipeline().config_set(POLICY, "noeviction").execute()
+    eventually(lambda: f"run: CONFIG SET {POLICY}-db1 inherit" in cluster.nodes[1].log_tail())
+    client.config_set("maxmemory-db1", 0, f"{POLICY}-db1", "inherit")

@@ -391,6 +391,31 @@ def test_a_restored_database_follows_general_settings_that_evict_less(family, su
     assert (memory.pool_of[1].limit, memory.policies[1]) == (limit, policy)
 
 
+@pytest.mark.parametrize(
+    ("level", "change", "remedy"),
+    [
+        (5, "maxmemory-policy noeviction", "maxmemory-policy-db1=inherit"),
+        (5, "maxmemory-policy volatile-lru", "maxmemory-policy-db1=inherit"),
+        (5, "maxmemory-policy allkeys-lfu", ""),
+        (5, "maxmemory 0", "maxmemory-db1=0"),
+        (5, "maxmemory 9001", "maxmemory-db1=0"),
+        (5, "maxmemory 9000", ""),
+        (5, "maxmemory 0 maxmemory-db1 9000", ""),
+        (5, "maxmemory 0 maxmemory-policy-db1 noeviction", ""),
+        (6, "maxmemory 0 maxmemory-policy noeviction", ""),
+    ],
+)
+def test_a_restored_database_that_keeps_evicting_is_noticed(request, monkeypatch, level, change, remedy):
+    monkeypatch.setattr("shard_kit.NEWEST", level)
+    family = request.getfixturevalue("family")
+    cache = family.home.split("cache", 1)
+    cache.do(1, "CONFIG.SET", "maxmemory", 9000, "maxmemory-policy", "allkeys-lru")
+    family.back_up(cache)
+    new = family.restored()
+    new.do(0, "CONFIG.SET", *change.split())
+    assert new.machine.observed.overrides == dict(settings(remedy).changed)
+
+
 def test_a_backup_at_level_5_has_only_settings_that_its_release_knows(request, monkeypatch):
     monkeypatch.setattr("shard_kit.NEWEST", 5)
     family = request.getfixturevalue("family")

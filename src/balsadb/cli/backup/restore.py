@@ -162,9 +162,10 @@ def _show(path: str, info: BackupInfo, identity: Identity, same: str) -> None:
 
 
 def _show_own_settings(settings: ClusterSettings) -> None:
-    own = [b"%b %b" % (name, settings.shown[name]) for name in DATABASE_SETTINGS if settings.is_chosen(name)]
-    if own:
-        say(f"These settings override maxmemory and maxmemory-policy: {b', '.join(own).decode()}.")
+    if names := list(filter(settings.is_chosen, DATABASE_SETTINGS)):
+        own = b", ".join(b"%b %b" % (name, settings.shown[name]) for name in names)
+        say(f"These settings override maxmemory and maxmemory-policy: {own.decode()}.")
+        say("To stop eviction in database N, run: CONFIG SET maxmemory-policy-dbN noeviction")
 
 
 def _has_several(path: str) -> bool:

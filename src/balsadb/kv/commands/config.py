@@ -10,7 +10,7 @@ from balsadb.kv.protocol.features import UNSHARED
 from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError
 from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, SETTING_LEVELS
-from balsadb.kv.state.derived_settings import configured
+from balsadb.kv.state.derived_settings import configured, still_evicting
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.databases import DATABASES
 
@@ -36,5 +36,6 @@ def set_for_cluster(space: Keyspace, argv: list[bytes]) -> Reply:
     databases = shards.owned_by(shards.itself) or tuple(range(DATABASES))
     space.change_state(settings=configured(space.state.settings, values, databases))
     space.checksum_input.append(space.state.settings.changed)
+    space.observed.overrides.update(still_evicting(space.state.settings, values, databases))
     space.choose_events(classes)
     return OK

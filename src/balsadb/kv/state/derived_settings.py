@@ -2,7 +2,7 @@
 
 Nobody has chosen such a *derived* setting, so it must not keep evicting after `maxmemory` or
 `maxmemory-policy` was relaxed. But it stays while it protects keys. Settings are marked as derived only from
-feature level 6 on.
+feature level 6 on. Unmarked ones look like a user's, so a node can only warn about them.
 """
 
 from __future__ import annotations
@@ -38,3 +38,23 @@ def configured(
             removed.update(dict.fromkeys(limits, b"0"))
     kept = [name for name in derived if name not in removed]
     return settings.updated({**removed, **values}).with_derived(kept)
+
+
+def still_evicting(
+    settings: ClusterSettings, values: Mapping[bytes, bytes], databases: Sequence[int]
+) -> dict[bytes, bytes]:
+    """Find the settings of `databases` that evict keys which the `values` of a CONFIG SET would keep.
+
+    `settings` is the result of that command. Each name is returned with the value that removes the setting.
+    """
+    found: dict[bytes, bytes] = {}
+    for number in databases:
+        limit = settings.memory.pool_of[number].limit
+        reach = reach_of(settings.memory.policies[number])
+        if not limit or not reach:
+            continue
+        if LIMIT in values and not 0 < int(values[LIMIT]) <= limit:
+            found[of_database(LIMIT, number)] = b"0"
+        if POLICY in values and reach > reach_of(values[POLICY]):
+            found[of_database(POLICY, number)] = INHERIT
+    return {name: value for name, value in found.items() if name not in values}

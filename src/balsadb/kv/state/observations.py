@@ -153,6 +153,7 @@ class Observations:
         "hits",
         "messages",
         "misses",
+        "overrides",
         "reading",
         "reads",
         "stopwatch",
@@ -180,6 +181,8 @@ class Observations:
         """Published messages, including keyspace notifications."""
         self.failed_reads: list[Fault] = []
         """Reads that have raised an exception."""
+        self.overrides: dict[bytes, bytes] = {}
+        """What `derived_settings.still_evicting` has found, until the node logs it."""
         self.reading = True
         """False during lookups that must not count as keyspace hits or misses."""
         self.hits = self.misses = self.expired = self.evicted = 0

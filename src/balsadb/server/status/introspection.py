@@ -24,7 +24,7 @@ from balsadb.server.status.history import History
 from balsadb.server.status.memory_facts import budget_facts, long_read_facts, memory_uses
 from balsadb.server.status.parts import Parts
 from balsadb.server.status.shard_facts import ShardFacts, list_shards
-from balsadb.server.telemetry.change_reporter import ChangeReporter, LevelReporter
+from balsadb.server.telemetry.change_reporter import ChangeReporter, LevelReporter, report_overrides
 from balsadb.server.telemetry.counters import Stages
 from balsadb.server.telemetry.latency import SYNC
 from balsadb.server.telemetry.leadership import Leadership
@@ -113,6 +113,7 @@ class Introspection:
         self.reach.look(now_ms)
         self._shard_facts.look(self.parts.replica.view.shards, now_ms)
         self._level_reporter.look(self.parts.view.level, lambda: self.parts.view.status().ready)
+        report_overrides(self.parts.replica.machine.observed, self.parts.view.cluster_settings)
 
     # ---------------------------------------------------------------- answers
 

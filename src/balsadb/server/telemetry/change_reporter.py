@@ -1,4 +1,4 @@
-"""Logs changes of the members and of the feature level, and peer connections that were established or lost.
+"""Logs changes of the members, the feature level and the peer connections, and overridden settings.
 
 The checks run periodically, so shorter-lived changes are missed.
 """
@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Set
 
 from balsadb.kv.protocol.features import FIRST_RELEASES, NEWEST, is_held
+from balsadb.kv.state.cluster_settings import ClusterSettings
+from balsadb.kv.state.observations import Observations
 from balsadb.raft.core import Core
 from balsadb.raft.types import NodeId
 from balsadb.server.telemetry.event_log import event_log
@@ -89,3 +91,16 @@ class LevelReporter:
             message = f"the upgrade is finished: all nodes need {FIRST_RELEASES[level]} or later"
             self._say("upgrade", feature_level=level, supported_level=NEWEST, message=message)
         self._level = level
+
+
+def report_overrides(observed: Observations, settings: ClusterSettings) -> None:
+    """Warn once about the settings of single databases that have kept a CONFIG SET from ending eviction."""
+    found = [pair for pair in observed.overrides.items() if settings.shown[pair[0]] != pair[1]]
+    observed.overrides.clear()
+    if found:
+        words = b" ".join(word for pair in found for word in pair).decode()
+        message = (
+            "keys can still be evicted, because a database's own settings override maxmemory and "
+            f"maxmemory-policy. If you don't want that, run: CONFIG SET {words}"
+        )
+        event_log.say("still-evicting", "warning", message=message)
