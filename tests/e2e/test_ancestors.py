@@ -36,6 +36,7 @@ def test_ancestors_are_passed_on_by_backups_splits_and_restarts(tmp_path):
 
         home.kill()
         home.start()
+        home.wait_ready()
         assert lineage(home.servers[0]) == (second, {first})
         newcomers = home.start_shard("jobs", 1)
         newcomers.wait_ready()
