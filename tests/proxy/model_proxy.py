@@ -46,6 +46,15 @@ class Node(Database):
             return b"-NOPERM this user may not run that\r\n"
         if argv[0] in (b"LPUSH", b"RPUSH"):
             return super()._plain([b"APPEND", *argv[1:]])
+        if argv[0] in (b"EVALSHA", b"FT.CREATE", b"FUNCTION", b"SCRIPT", b"XGROUP"):
+            return b"+OK\r\n"
+        if argv[0] == b"SADD":
+            self.data[argv[1]] = argv[2]
+            return b":1\r\n"
+        if argv[0] == b"SREM":
+            return super()._plain([b"DEL", argv[1]])
+        if argv[0] == b"SMEMBERS":
+            return array([bulk(self.data[argv[1]])] if argv[1] in self.data else [])
         if argv[0] == b"SISMEMBER":
             return b":%d\r\n" % (self.data.get(argv[1]) == argv[2])
         if argv[0] == b"BLPOP":
@@ -140,6 +149,7 @@ class ModelProxy:
             self._now += STEP_SECONDS
             for driver in self._drivers:
                 driver.turn(self._now)
+            self.clients.upstreams.bindings.sweep(self._now)
             for program in self._programs:
                 program.client.sweep(self._now)
 

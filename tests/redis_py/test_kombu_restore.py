@@ -13,6 +13,7 @@ import redis
 from balsadb.testing import LocalCluster
 from e2e.load import wait_until
 from installed import require_package
+from local_proxy import local_proxy
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
@@ -44,9 +45,18 @@ def direct(node):
         yield client
 
 
+@pytest.fixture(params=["balsadb", "proxy"])
+def url(request, node):
+    if request.param == "balsadb":
+        yield f"balsadb://{node.servers[0]}"
+    else:
+        with local_proxy(node.servers) as proxy:
+            yield f"redis://127.0.0.1:{proxy.port}"
+
+
 @pytest.fixture
-def connection(kombu, node):
-    with kombu.Connection(f"balsadb://{node.servers[0]}") as connection:
+def connection(kombu, url):
+    with kombu.Connection(url) as connection:
         yield connection
 
 

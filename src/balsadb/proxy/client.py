@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from math import inf
 from typing import Final, Protocol
 
 from balsadb.client.failover.connection import FailoverConnection
@@ -40,6 +41,8 @@ class Clients:
 
 HALF_CLOSED_SECONDS: Final = 30.0
 """How long a read may go on after a half-close. Its node stops it sooner if it has other long reads."""
+DISCONNECT_SECONDS: Final = 5.0
+"""How long a busy client may go on sending, if it must reconnect after a restore."""
 _PIECE_BYTES: Final = 64 * 1024
 """Input is parsed this much at a time, when it is needed. Parsed commands take many times the memory."""
 
@@ -64,6 +67,7 @@ class ProxyClient:
         self._has_ended = False
         """True once no more input is taken."""
         self._is_stopping = False
+        self._stop_at = inf
         self._own = upstreams.dedicated(self)
         self.connection = FailoverConnection(
             self._own.core, ConnectionState(), upstreams.timeout, clients.by_id, upstreams, self
@@ -182,6 +186,17 @@ class ProxyClient:
             self.close()
         elif connection.has_ended or now >= connection.repeat_at:
             self.advance()  # another client may have ended it
+        elif connection.must_reconnect and not self._has_ended:
+            self._make_reconnect(now)
+
+    def _make_reconnect(self, now: float) -> None:
+        """Disconnect the client as a shutdown does, and if possible between two pipelines."""
+        self._stop_at = min(self._stop_at, now + DISCONNECT_SECONDS)
+        remote = self.connection.remote
+        if now >= self._stop_at:
+            self.stop()
+        elif remote is not None and not remote.is_sending_parts(now):
+            self.stop_when_idle()
 
     def advance(self) -> None:
         """Pass on the replies that have arrived, and run further commands."""

@@ -17,6 +17,8 @@ workers.py               which clients of the proxy are job workers
 job_formats.py           what the commands of Celery and RQ tell about their sender
 held_call.py             repeats a worker's call, for example until the disks have room
 declarations.py          lets Celery declare an existing queue on full disks
+preparations.py          what a client stores once for each connection, and a restore may lose
+bindings.py              binds Celery's queues again after a restore
 resends.py               the writes that clients have abandoned
 pushes.py                which replies answer no command
 """

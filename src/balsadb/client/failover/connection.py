@@ -20,6 +20,7 @@ from balsadb.client.failover.ending import Ending
 from balsadb.client.failover.held_call import HeldCall
 from balsadb.client.failover.outages import RemoteClient
 from balsadb.client.failover.pipeline import Pipeline
+from balsadb.client.failover.preparations import FOLLOWED, Preparations
 from balsadb.client.failover.pushes import FLUSH, as_push, is_confirmation
 from balsadb.client.failover.replies import (
     LARGE_REPLY_BYTES,
@@ -93,6 +94,7 @@ class FailoverConnection:
             self._pipeline, is_worker if self.remote is None else self.remote.is_worker
         )
         self.ending = Ending(self._pipeline, self._blocking, self._transactions, self._held_call)
+        self._preparations = None if sharing is None else Preparations(self._pipeline, sharing.bindings)
         self._by_id = by_id
         self._is_held = False
         self._wrong_passwords = 0
@@ -121,6 +123,13 @@ class FailoverConnection:
     def is_blocked(self) -> bool:
         """Tell whether a command is in flight that may block."""
         return self.replies.alone is not None and self.replies.alone.call.wait is not None
+
+    @property
+    def must_reconnect(self) -> bool:
+        """Tell whether a restore may have lost what the client has set up. A worker would lose its job."""
+        if self.remote is None or self._preparations is None:
+            return False
+        return self._preparations.may_be_lost and not self.remote.signs.is_recognized
 
     @property
     def memory_bytes(self) -> int:
@@ -206,6 +215,8 @@ class FailoverConnection:
         self._sender.detach()
         if self.remote is not None:
             self.remote.signs.close()
+        if self._preparations is not None:
+            self._preparations.close()
 
     def stop_sharing(self) -> None:
         """Send a command on the own connection, after a shared one has given it up without any effect."""
@@ -282,6 +293,8 @@ class FailoverConnection:
     # ------------------------------------------------------------------ finishing commands
 
     def _note_finished(self, calls: list[Call], has_more: bool) -> None:
+        if self._preparations is not None and self._preparations.uses_bindings:
+            self._preparations.note_finished(calls)
         if self.remote is None:
             for call in calls:
                 self.has_written = self.has_written or may_have_written(call)
@@ -343,6 +356,8 @@ class FailoverConnection:
             if not started:
                 queued.appendleft(argv)
                 break
+            if self._preparations is not None and argv[0] in FOLLOWED:
+                self._preparations.note_started(argv, transaction is None and len(replies.due) == 1)
 
     def _run_other(self, name: bytes, argv: list[bytes]) -> bool:
         """Run a command of the route `OTHER`. Return False if it has to wait."""

@@ -6,7 +6,7 @@ import re
 from typing import Final, cast
 
 from balsadb.client.failover.routes import name_of
-from balsadb.client.protocol.encoding import Command
+from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.resp.decode import ReplyParser
 
 SEARCHED_BYTES: Final = 16 * 1024
@@ -15,6 +15,8 @@ RQ_IDEMPOTENT: Final = frozenset(
     b"MULTI EXEC DEL EXPIRE PERSIST HDEL HMSET HSET SADD SREM ZADD ZREM LREM".split()
 )
 """RQ stores states and heartbeats with these, which leave the same data if they run again."""
+BINDING: Final = b"_kombu.binding"
+"""This is in the keys of the sets that bind Celery's queues to an exchange."""
 
 _TASK: Final = re.compile(rb'"task": "[^"]+", "id": "([^"]+)"')
 _WORKERS_STATE: Final = re.compile(rb'{"status": "(STARTED|SUCCESS|FAILURE|RETRY)"')
@@ -52,6 +54,20 @@ def declared_bindings(command: Command) -> list[list[bytes]]:
     commands = _decoded(command)[1:-1] if command.is_transaction else _decoded(command)
     declares = all(len(argv) == 3 and argv[0] == b"SADD" and b"_kombu." in argv[1] for argv in commands)
     return [argv[1:] for argv in commands] if declares else []
+
+
+def changed_bindings(command: Command) -> list[tuple[bool, bytes, bytes]]:
+    """Return for each binding that a write changes whether it is added, its key, and its member."""
+    if command.kind is not Kind.ONCE or not (BINDING in command.lead or BINDING in command.body):
+        return []
+    changes: list[tuple[bool, bytes, bytes]] = []
+    for argv in _decoded(command):
+        name = name_of(argv[0])
+        if len(argv) == 3 and name in (b"SADD", b"SREM") and BINDING in argv[1]:
+            changes.append((name == b"SADD", argv[1], argv[2]))
+        elif len(argv) == 8 and name == b"EVALSHA" and argv[4].endswith(BINDING + b"_deadlines"):
+            changes.append((True, argv[3], argv[5]))  # the queue expires
+    return changes
 
 
 def is_rq_record(command: Command) -> bool:

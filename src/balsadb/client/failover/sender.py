@@ -7,6 +7,7 @@ from typing import Any, Final, Protocol
 
 from balsadb.client.core.call import Call, Listener
 from balsadb.client.core.router import Router
+from balsadb.client.failover.bindings import Bindings
 from balsadb.client.failover.outages import Outage, RemoteClient
 from balsadb.client.failover.state import ConnectionState, Identity
 from balsadb.client.protocol.encoding import Command
@@ -23,6 +24,11 @@ class Sharing(Protocol):
     @property
     def outage(self) -> Outage:
         """What those clients have met."""
+        ...
+
+    @property
+    def bindings(self) -> Bindings:
+        """The bindings that they have declared."""
         ...
 
     def share(self, identity: Identity, command: Command, owner: Any, own: Router) -> Call | None:

@@ -242,10 +242,15 @@ class ConnectionState:
 
     def identity(self) -> Identity | None:
         """Return what a shared connection needs to stand for this one; None if it can't."""
-        settings = {slot: one for slot, one in self._settings.items() if slot not in _INVISIBLE}
+        settings = [slot for slot in self._settings if slot not in _INVISIBLE]
         if self.listens or self.is_pinned or any(slot != b"SELECT" for slot in settings):
             return None
-        logins, state = self._restoring(list(settings.values()) if self.database else [])
+        return self.bare_identity()
+
+    def bare_identity(self) -> Identity:
+        """Return the identity with this login, protocol and database, whatever else is set."""
+        select = self._settings.get(b"SELECT")
+        logins, state = self._restoring([select] if select is not None and self.database else [])
         return tuple(_encoded(logins)), tuple(_encoded(state)), self.database
 
     def _restoring(

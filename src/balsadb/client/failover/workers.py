@@ -111,6 +111,8 @@ class WorkerSigns:
     def __init__(self, workers: Workers, state: ConnectionState) -> None:
         self.patience = inf if workers.are_all else 0.0
         """How long its commands wait in an outage; 0 unless it is a worker's."""
+        self.is_recognized = False
+        """True once it has behaved like a worker."""
         self.tasks = workers.tasks
         self._process: Process | None = None
         self._workers = workers
@@ -180,6 +182,7 @@ class WorkerSigns:
 
     def _wait_for(self, seconds: float) -> None:
         self.patience = max(self.patience, seconds)
+        self.is_recognized = True
 
     def note_name(self, name: bytes) -> None:
         """Record the connection's name."""

@@ -112,6 +112,8 @@ class ClusterMap:
         """`log` reports a change of the cluster, and without `warn` also a reply of an unexpected shard."""
         self.version = 0
         """Changes with all news of members or owners, so that clients look up their server again."""
+        self.replacements = 0
+        """How often the cluster or a shard was left for another, such as a restored one."""
         self.root = Shard()
         """The shard at the addresses that the program was given."""
         self.cluster_id = b""
@@ -276,6 +278,7 @@ class ClusterMap:
         old = shards[0].history.id if is_one_shard else self.cluster_id
         for shard in shards:
             shard.end_history(next(self._versions))
+        self.replacements += 1
         self._changed()
         new = origin.id or origin.family
         self._log(f"this client has left cluster {_shown(old)} for cluster {_shown(new)}, which {reason}")
