@@ -88,14 +88,16 @@ class ProxyClient:
         """Take input from the client."""
         if self._has_ended:
             return
-        if self._input or len(data) > _PIECE_BYTES or len(self.connection.queued) > NEAR_COMMANDS:
-            self._input += [data[at : at + _PIECE_BYTES] for at in range(0, len(data), _PIECE_BYTES)]
-            self.input_bytes += len(data)
+        size = len(data)
+        if self._input or size > _PIECE_BYTES or len(self.connection.queued) > NEAR_COMMANDS:
+            for at in range(0, size, _PIECE_BYTES):
+                self._input.append(data[at : at + _PIECE_BYTES])
+            self.input_bytes += size
         else:
             self._parse(data)
         now = self._clients.upstreams.clock()
         if self.connection.remote is not None:
-            self.connection.remote.note_input(now, len(data), self._unfinished_bytes > 0 and not self._input)
+            self.connection.remote.note_input(now, size, self._unfinished_bytes > 0 and not self._input)
         self._advance(now)
 
     def _parse(self, data: bytes) -> None:
@@ -205,14 +207,14 @@ class ProxyClient:
 
     def _advance(self, now: float) -> None:
         connection = self.connection
-        had_input = bool(self._input)
+        had_input = self.input_bytes > 0
         connection.advance(now, had_input)
         while self._input and len(connection.queued) <= NEAR_COMMANDS and not connection.has_ended:
             if connection.queued and self._parsed_bytes > NEAR_COMMANDS * _PIECE_BYTES:
                 break
             self.input_bytes -= len(self._input[0])
             self._parse(self._input.popleft())
-            connection.advance(now, bool(self._input))
+            connection.advance(now, self.input_bytes > 0)
         is_dismissed = connection.replies.alone is not None and connection.ending.dismiss_if_timed_out(now)
         if connection.has_ended:
             self._drop_input()
