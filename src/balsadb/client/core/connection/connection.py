@@ -235,7 +235,8 @@ class Connection:
     @property
     def arriving_bytes(self) -> int:
         """A lower bound on the size of the raw reply that has arrived in part."""
-        return 0 if self._framer is None else self._framer.arriving_bytes
+        framer = self._framer
+        return framer.arriving_bytes if framer is not None and framer.buffered_bytes else 0
 
     def read(self, reply: Any, listener: Listener | None) -> Call | Event | None:
         """Return the call that a reply answers, or another event; None if there is nothing to act on."""
