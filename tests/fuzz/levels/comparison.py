@@ -52,7 +52,7 @@ class Levels:
         old, new = self._both(request)
         if _encoded(old) == _encoded(new) or (isinstance(old, ErrorReply) and isinstance(new, ErrorReply)):
             return old
-        if not _failed_first(request, old, new) and not is_corrected(request, *self._levels):
+        if not _failed_first(request, old, new) and not is_corrected(request, _encoded(old), *self._levels):
             replies = zip(self._levels, (old, new), strict=True)
             lines = [f"level {level}: {_encoded(reply)[:300]!r}" for level, reply in replies]
             raise Regression("\n".join([*map(shown, request), *lines]))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
+from balsadb.kv.protocol.features import LENIENT, NEWEST, TRANSPARENT
 
 
 class Correction(NamedTuple):
@@ -13,15 +13,30 @@ class Correction(NamedTuple):
     words: tuple[bytes, ...]
     """A request is affected if it has all of these."""
     reason: str
+    old_text: bytes = b""
+    """A request is affected only if the older level's reply contains this."""
 
 
+_REWORDED = "the error has Redis Stack's text, which `redis.pcall` returns"
 CORRECTIONS = (
     Correction(NEWEST, (b"RAFT.DIGEST",), "the digest covers the level itself"),
+    Correction(NEWEST, (b"RAFT.DIGESTAT",), "the digest covers the level itself"),
+    Correction(NEWEST, (b"SESSION", b"INFO"), "`kept-bytes` counts the texts of errors, which may differ"),
     Correction(TRANSPARENT, (b"SCRIPT",), "a script can call it again; `redis.pcall` returned the refusal"),
     Correction(TRANSPARENT, (b"FUNCTION",), "a script can call it again; `redis.pcall` returned the refusal"),
+    Correction(LENIENT, (b"FT.CREATE",), _REWORDED, b"ERR Index already exists"),
+    Correction(LENIENT, (b"FT.DROPINDEX",), _REWORDED, b"ERR Unknown index name"),
+    Correction(LENIENT, (b"FT.ALIASADD",), _REWORDED, b"ERR Alias already exists"),
+    Correction(LENIENT, (b"FT.ALIASDEL",), _REWORDED, b"ERR Alias does not exist"),
+    Correction(
+        LENIENT, (b"FT.INFO",), "it has more fields; kv/search/test_libraries.py compares the old ones"
+    ),
 )
 
 
-def is_corrected(request: list[list[bytes]], older: int, newer: int) -> bool:
+def is_corrected(request: list[list[bytes]], old_reply: bytes, older: int, newer: int) -> bool:
     words = {word.upper() for argv in request for word in argv if len(word) < 64}
-    return any(older < one.level <= newer and words.issuperset(one.words) for one in CORRECTIONS)
+    return any(
+        older < one.level <= newer and words.issuperset(one.words) and one.old_text in old_reply
+        for one in CORRECTIONS
+    )

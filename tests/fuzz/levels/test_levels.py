@@ -34,3 +34,13 @@ def test_what_failed_may_succeed_and_leaves_no_difference():
     levels = Levels(ROBUST, TRANSPARENT)
     levels.send([[b"EVAL", b"return redis.call('JSON.SET', 'k', '$', '1')", b"0"]])
     assert levels.send([[b"EXISTS", b"k"]]) == 0
+
+
+def test_a_reworded_error_excuses_no_success_of_the_same_command():
+    levels = Levels(TRANSPARENT, NEWEST)
+    create = b"FT.CREATE i SCHEMA t TAG".split()
+    levels.send([[b"EVAL", b"return redis.pcall(unpack(ARGV)).err", b"0", b"FT.DROPINDEX", b"i"]])
+    with pytest.raises(Regression):
+        levels.send(
+            [[b"EVAL", b"redis.call(unpack(ARGV)) return #redis.call('FT.INFO', 'i')", b"0", *create]]
+        )
