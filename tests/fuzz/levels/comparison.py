@@ -86,6 +86,8 @@ class Levels:
     def send_garbage(self, name: str, memory: int, rng: random.Random) -> None:
         """Run a script whose garbage is near or above a limit on memory, which level 4 ignores."""
         self._both([[CONFIG_SET, b"script-max-memory", b"%d" % memory]])
+        # A script holds its notifications until it ends, so they are no garbage.
+        self._both([[CONFIG_SET, b"notify-keyspace-events", b""]])
         argv = [b"EVAL", garbage_script(name, int(memory * rng.choice((0.7, 1.2, 2)))), b"0"]
         self.send(rng.choice(([argv], [[EXEC, b"1"], argv])))
 
