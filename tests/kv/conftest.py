@@ -1,4 +1,4 @@
-"""A state machine that is fed by hand."""
+"""A state machine that is fed by hand. The oracle of the recipes also imports this on release 0.5.0."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ from balsadb.kv.protocol.reply import (
     Status,
     Verbatim,
 )
+from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.types.btree import Tree
 from cycles import no_cycles
-from kv.delta_model import write
 
 
 def plain(reply: Reply) -> Any:
@@ -63,6 +63,14 @@ def at_level(machine: StateMachine, level: int = NEWEST) -> StateMachine:
     if level >= ROBUST:
         machine.databases.unmeasured = None  # as after a new cluster's RAFT.MEASURE
     return machine
+
+
+def write(base: Any, checkpoint: Checkpoint) -> None:
+    """Write a counted checkpoint to a base, as one batch."""
+    batch = base.batch()
+    for _ in checkpoint.build(batch):
+        pass
+    base.write(batch)
 
 
 class Fed:

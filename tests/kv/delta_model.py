@@ -10,12 +10,12 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.cell import Cell
-from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
 from balsadb.kv.store.key_encoding import NAMED
 from balsadb.kv.store.merge import merged_last_key
 from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
 from balsadb.kv.store.records import Record, deadline_of
+from kv.conftest import write
 
 HINTS = st.builds(make_expiry_entry, st.integers(0, 12), st.sampled_from([b"", b"a", b"b"]))
 KEYS = st.integers(0, 11).map(lambda number: b"key-%02d" % number)
@@ -57,14 +57,6 @@ def cells(records: Mapping[bytes, Record | None]) -> dict[bytes, Cell | None]:
         key: None if record is None else Cell(record[0], record[1], record[2], deadline_of(record), 1)
         for key, record in records.items()
     }
-
-
-def write(base: Any, checkpoint: Checkpoint) -> None:
-    """Write a counted checkpoint to a base, as one batch."""
-    batch = base.batch()
-    for _ in checkpoint.build(batch):
-        pass
-    base.write(batch)
 
 
 # Preconditions are not lambdas, because Hypothesis 6.100 parses the source of a lambda at every step.

@@ -17,7 +17,7 @@ from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.runtime.record_reader import read_rest
 from kv.conftest import at_level
-from kv.delta_model import write as write_checkpoint
+from kv.conftest import write as write_checkpoint
 
 WALL_MS = 1_700_000_000_000
 BOOT = 4

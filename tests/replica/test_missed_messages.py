@@ -16,7 +16,7 @@ from balsadb.raft.types import Configuration, Entry, EntryKind, HardState
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
-from kv.delta_model import write as write_checkpoint
+from kv.conftest import write as write_checkpoint
 from replica.rig import BOOT, STORE, WALL_MS, Rig
 
 

@@ -22,7 +22,7 @@ from balsadb.raft.node import Role
 from balsadb.raft.types import Entry, EntryKind
 from balsadb.replica.requests.refusals import NOT_APPLIED, UNKNOWN
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
-from kv.delta_model import write as write_checkpoint
+from kv.conftest import write as write_checkpoint
 from replica.rig import BOOT, WALL_MS, Rig
 
 

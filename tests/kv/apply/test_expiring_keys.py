@@ -15,8 +15,7 @@ from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
-from kv.conftest import Fed, at_level, plain, words
-from kv.delta_model import write
+from kv.conftest import Fed, at_level, plain, words, write
 
 
 class Timed(Fed):

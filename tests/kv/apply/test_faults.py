@@ -12,8 +12,7 @@ from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, FRAMES_MAX, EntryFailed, Fault
 from balsadb.kv.store.memory_backend import MemoryBackend
-from kv.conftest import plain, words
-from kv.delta_model import write
+from kv.conftest import plain, words, write
 
 
 def broken(space, argv):

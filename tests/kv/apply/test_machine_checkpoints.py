@@ -13,7 +13,7 @@ from balsadb.kv.apply.machine import Origin, StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import STATE_VERSION_WITHOUT_USERS, decode_metadata
-from kv.delta_model import write
+from kv.conftest import write
 from kv.some_log import MEMBERS, SomeLog
 
 LOG = SomeLog(60)

@@ -24,8 +24,7 @@ from balsadb.kv.protocol.limits import (
 from balsadb.kv.state.sessions import SEQUENCE_BYTES, round_up
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
-from kv.conftest import Fed, at_level, plain, words
-from kv.delta_model import write
+from kv.conftest import Fed, at_level, plain, words, write
 
 EXPIRED = "-SESSIONEXPIRED there is no such session, or no more; this request did nothing"
 BELOW = "-ERR the sequence number is below what the session has acknowledged; this request did nothing"

@@ -11,7 +11,8 @@ from balsadb.kv.store import expiry_index, key_count, read_cache
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.records import encode_record
-from kv.delta_model import DeltaModel, in_memory, metadata, records, write
+from kv.conftest import write
+from kv.delta_model import DeltaModel, in_memory, metadata, records
 
 
 class Watched(MemoryBackend):

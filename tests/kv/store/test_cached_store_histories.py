@@ -13,7 +13,8 @@ from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.record_table import MISSING
-from kv.delta_model import in_memory, metadata, write
+from kv.conftest import write
+from kv.delta_model import in_memory, metadata
 
 STEPS = 500
 

@@ -10,7 +10,7 @@ from urllib.parse import quote, urlencode
 import redis
 import redis.asyncio
 
-from balsadb.redis.adapter import FailOver
+from balsadb.redis.connection import FailOver  # 0.5.0, which is compared too, has no `adapter`
 
 DEFAULT_SERVERS = tuple(("127.0.0.1", port) for port in (7001, 7002, 7003))
 TLS_KINDS = redis.SSLConnection, redis.asyncio.SSLConnection

@@ -25,7 +25,7 @@ from balsadb.storage.state.transfer import Incoming, Outgoing
 from balsadb.wire.frame import FrameDecoder, Welcome, encode_handshake, encode_transfer
 from balsadb.wire.handshake import PROTOCOL_VERSION, Hello
 from balsadb.wire.transfer import Chunk, Installed, Offer, Resume, StateFile
-from kv.delta_model import write
+from kv.conftest import write
 from kv.some_log import MEMBERS, SomeLog
 
 LOG = SomeLog(60)

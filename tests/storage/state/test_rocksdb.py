@@ -31,7 +31,8 @@ from balsadb.storage.state import rocksdb as state_module
 from balsadb.storage.state.checkpoint_batch import RECORD
 from balsadb.storage.state.links import link_state
 from balsadb.storage.state.rocksdb import NEXT_CHECKPOINT, StateDirectory, StateStore
-from kv.delta_model import DeltaModel, metadata, write
+from kv.conftest import write
+from kv.delta_model import DeltaModel, metadata
 from kv.some_log import MEMBERS, SomeLog
 
 LOG = SomeLog(60)

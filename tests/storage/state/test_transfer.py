@@ -15,7 +15,7 @@ from balsadb.storage.state import transfer
 from balsadb.storage.state.rocksdb import StateDirectory, StateStore
 from balsadb.storage.state.transfer import Incoming, Outgoing
 from balsadb.wire.transfer import Chunk, Offer, Resume, StateFile
-from kv.delta_model import write
+from kv.conftest import write
 from kv.some_log import MEMBERS, SomeLog
 
 LOG = SomeLog(60)
