@@ -83,6 +83,8 @@ LONG_REIGNS = {"nodes": 3, "election_ticks": 50, "coups": 60.0, "partitions": 0.
 """Deposed leaders that are slow to notice it."""
 SLOW_LINKS = {"nodes": 5, "delay_us_max": 30_000, "coups": 200.0, "small_caches": False}
 """Read rounds that are in flight while a new leader is elected."""
+LATE_REPLIES = structs.asdict(FaultPlan(nodes=5, delay_us_max=30_000, straggling=0.1, collecting=False))
+"""Replies that writes overtake, under a stable leader."""
 RELAPSES = {"crashes": 60.0, "relapses": 0.5, "crashes_in_writes": 0.005}
 """Power losses right after a restart, which may have read unsynced data."""
 FLIPS = {"nodes": 3, "bit_flips": 60.0, "padding_bytes": 5_000}
@@ -138,6 +140,7 @@ FOCUSES = {
     "restarts": QUICK_RESTARTS,
     "reigns": LONG_REIGNS,
     "slow links": SLOW_LINKS,
+    "late replies": LATE_REPLIES,
     "relapses": RELAPSES,
     "flips": FLIPS,
     "clocks": WRONG_CLOCKS,

@@ -1,6 +1,6 @@
 """Linearizable reads: rounds, read indexes and request ids (rules R1-R4)."""
 
-from mutants.catalogue.mutant import LONG_REIGNS, SLOW_LINKS, mutant, scripted
+from mutants.catalogue.mutant import LATE_REPLIES, LONG_REIGNS, mutant, scripted
 
 READS = (
     mutant(
@@ -49,15 +49,14 @@ READS = (
     mutant(
         "a read joins a read-index request that was already sent",
         "R3",
-        200,
+        40,
         (
             "raft.reads:read_index",
             "state.reads_unsent.append(context)",
             "(next(reversed(state.reads_sent.values()))[1] if state.reads_sent else state.reads_unsent)"
             ".append(context)",
         ),
-        focus=SLOW_LINKS,
-        first=48,
+        focus=LATE_REPLIES,
     ),
     mutant(
         "a leader that steps down answers the reads that wait",
