@@ -1,6 +1,6 @@
 """The state machine: determinism, write budget, digest and work in steps (rules S4, S5, S8, P8, R6)."""
 
-from mutants.catalogue.mutant import LONG_READS, mutant, scripted
+from mutants.catalogue.mutant import LONG_READS, SUSPENDED_READS, mutant, scripted
 
 MACHINE = (
     mutant(
@@ -43,7 +43,7 @@ MACHINE = (
         "R6",
         10,
         ("kv.store.cached_store:_preserve", "changes[key] = copy", "pass"),
-        focus=LONG_READS,
+        focus=SUSPENDED_READS,
     ),
     scripted(
         "a read view takes a newer record from the node's cache",

@@ -104,6 +104,8 @@ AT_REST = structs.asdict(FaultPlan(proxy_only=True, pauses=30.0, transfers=30.0,
 """A cluster without clients, whose nodes sleep between faults."""
 LONG_READS = {"long_reads": 0.5}
 """Half of all reads run on read views."""
+SUSPENDED_READS = structs.asdict(FaultPlan(long_reads=0.5, slow_commands=0.02, scaled_limits=True))
+"""Read views that stay open while a healthy cluster writes."""
 PROXY = {
     "proxy": True,
     "proxy_only": True,
@@ -150,6 +152,7 @@ FOCUSES = {
     "bulk": BULK,
     "any command": ANY_COMMAND,
     "long reads": LONG_READS,
+    "suspended reads": SUSPENDED_READS,
     "at rest": AT_REST,
     "leases": LEASES,
     "proxy": PROXY,
