@@ -1,13 +1,18 @@
-"""An RQ worker whose session ends while a write is in flight, as it does in a restore."""
+"""The sessions of an RQ worker, which may end while a write is in flight, as they do in a restore."""
 
 from __future__ import annotations
 
+import json
 import re
+import subprocess
+import sys
+import urllib.request
 
 import pytest
 import redis
 
 from balsadb.redis import Connection, Redis
+from e2e.load import wait_until
 from installed import require_package
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
@@ -89,3 +94,19 @@ def test_a_write_that_queues_a_job_is_not_repeated(queue, work):
     queue.enqueue(job, depends_on=first)
     work(b"RPUSH")
     assert ended == [first.id]
+
+
+def test_work_horses_leave_no_sessions(queue, cluster, url):
+    """Theirs would last for 20 minutes, so about 100 jobs a second would fill the cluster's table."""
+
+    def sessions():
+        with urllib.request.urlopen(f"http://{cluster.nodes[cluster.leader()].http_address}/status") as page:
+            return json.load(page)["sessions"]
+
+    jobs = [queue.enqueue("math.sqrt", number) for number in (4, -4) * 5]
+    before = sessions()
+    code = "import rq, sys, balsadb.redis as r; c = r.Redis.from_url(sys.argv[1]); "
+    code += "rq.Worker(['default'], connection=c).work(burst=True); c.close()"
+    subprocess.run([sys.executable, "-c", code, url], check=True, capture_output=True)
+    assert [one.get_status() for one in jobs] == ["finished", "failed"] * 5
+    wait_until(lambda: sessions() <= before, 20, "the sessions are closed")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import re
 import socket
 import threading
@@ -17,6 +18,7 @@ from balsadb.client.protocol.encoding import encode
 from balsadb.redis import Redis, failover, sockets
 from balsadb.redis import asyncio as twin
 from balsadb.testing import LocalCluster
+from e2e.load import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -141,3 +143,65 @@ def test_a_change_of_state_waits_for_a_renewal(relay, monkeypatch):
         assert client.exists("in database 0")
         assert client.select(3)
         assert not client.exists("in database 0")
+
+
+def session_of(connection):
+    return connection._conversation.driver.core._main.keeper.session.id
+
+
+def is_alive(relay, session):
+    with redis.Redis.from_url(f"redis://{relay.address}") as other:
+        try:
+            return bool(other.execute_command("SESSION", "INFO", session))
+        except redis.ResponseError as error:
+            return "SESSIONEXPIRED" not in str(error)
+
+
+def write_and_close(relay):
+    with Redis(host=relay.address, socket_timeout=600) as client:
+        client.incr("visits")
+        return session_of(*client.connection_pool._available_connections)
+
+
+def write_and_drop(relay):
+    client = Redis(host=relay.address, socket_timeout=600)
+    client.incr("visits")
+    return session_of(*client.connection_pool._available_connections)
+
+
+def write_and_close_with_asyncio(relay):
+    async def write():
+        async with twin.Redis(host=relay.address, socket_timeout=600) as client:
+            await client.incr("visits")
+            return session_of(*client.connection_pool._available_connections)
+
+    return asyncio.run(write())
+
+
+@pytest.mark.parametrize("visit", [write_and_close, write_and_drop, write_and_close_with_asyncio])
+def test_a_long_session_ends_with_its_client(relay, visit):
+    session = visit(relay)
+    gc.collect()
+    wait_until(lambda: not is_alive(relay, session), 30, "the session is closed")
+
+
+@pytest.mark.parametrize(("timeout", "count"), [(5, 1), (600, 3)])
+def test_a_closed_connection_writes_again_and_keeps_only_a_short_session(relay, timeout, count):
+    sessions = set()
+    with Redis(host=relay.address, socket_timeout=timeout) as client:
+        for number in 1, 2, 3:
+            assert client.incr(f"reopened {timeout}") == number
+            sessions.add(session_of(*client.connection_pool._available_connections))
+            client.connection_pool.disconnect()
+    assert len(sessions) == count
+
+
+def test_a_forked_child_leaves_a_long_session_to_its_parent(relay, monkeypatch):
+    with Redis(host=relay.address, socket_timeout=600) as client:
+        client.incr("forked")
+        [connection] = client.connection_pool._available_connections
+        session = session_of(connection)
+        monkeypatch.setattr(connection._conversation.driver, "pid", -1)
+        connection.disconnect()
+        assert session_of(connection) == session
+        assert is_alive(relay, session)

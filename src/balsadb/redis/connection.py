@@ -12,11 +12,13 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from balsadb.client.core.call import Address
+from balsadb.redis import rq_worker
 from balsadb.redis.adapter import FailOver, Packed
 from balsadb.redis.carrier import NOT_READY, BlockingCarrier
 from balsadb.redis.finalizers import call_within
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Pool
+from balsadb.redis.sockets import LONG_TIMEOUT
 
 T = TypeVar("T")
 
@@ -171,6 +173,8 @@ class _Lending(Pool):
         if isinstance(connection, Blocking):
             connection.give_up_replies()
             connection._follow_timeout(self.connection_kwargs)
+            if connection._patience > LONG_TIMEOUT and rq_worker.is_about_to_exit():
+                connection._conversation.driver.close_long_sessions()
         return super().release(connection)
 
 

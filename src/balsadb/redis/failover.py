@@ -271,6 +271,8 @@ class Conversation:
         # If no socket is open, redis-py only cleans up after a call that has failed.
         was_open = self._owner._is_open or self.driver.has_other_shards
         state = self._owner._initial_state() if was_open else self._commands.state
+        if was_open and self._commands.is_idle and not self._reader:
+            self.driver.close_long_sessions()
         self._forget("the connection was closed by this program", state)
         await self.driver.close_other_shards()
 

@@ -139,6 +139,10 @@ class Driver:
         """Go on with what needs no waiting, and return when to call this again. The caller holds the lock."""
         wake_at = self._advance(now)
         self.core.finished()
+        self._send(now)
+        return wake_at
+
+    def _send(self, now: float) -> None:
         actions = self._actions
         actions += self.core.actions(now)
         while actions and isinstance(first := actions[0], Send):
@@ -153,7 +157,6 @@ class Driver:
                     carrier.flush()
                     has_more = has_more or bool(carrier.unsent)
             self._has_unsent = has_more
-        return wake_at
 
     def _find(self, number: int) -> Carrier | None:
         for carrier in self._carriers.values():
@@ -218,6 +221,20 @@ class Driver:
         if self.pid != os.getpid():
             self.lock = RLock()
         return self.lock
+
+    def close_long_sessions(self) -> None:
+        """Send SESSION CLOSE without awaiting the reply.
+
+        Short-lived clients would fill the cluster's session table. A session with the default TTL stays,
+        which saves two writes if the connection is opened again.
+        """
+        core = self.core
+        if core.options.session_ttl <= LONG_TIMEOUT or self.pid != os.getpid():
+            return
+        with self.lock:
+            now = monotonic()
+            if core.end_session(now) is not None:
+                self._send(now)
 
     def forget(self, reason: str) -> None:
         """Tell the core that all sockets are being closed. The caller holds the lock."""

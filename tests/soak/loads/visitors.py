@@ -38,7 +38,7 @@ class Visitors(Load):
             return clerk.increment(KEY)
 
     def _by_redis_py(self) -> int:
-        """Leave a session behind, which must expire."""
+        """Close a long session. It would never expire here, since each election restarts its TTL."""
         url = self.deployment.failover_url
         with balsadb.redis.Redis.from_url(url, socket_timeout=PATIENCE_SECONDS) as client:
             return client.incr(KEY)
