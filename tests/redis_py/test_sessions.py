@@ -12,6 +12,7 @@ from functools import partial
 
 import pytest
 import redis
+import uvloop
 
 from balsadb.client.core.call import ClerkOptions
 from balsadb.client.protocol.encoding import encode
@@ -181,6 +182,7 @@ def write_and_close_with_asyncio(relay):
 @pytest.mark.parametrize("visit", [write_and_close, write_and_drop, write_and_close_with_asyncio])
 def test_a_long_session_ends_with_its_client(relay, visit):
     session = visit(relay)
+    assert session.startswith(b"evictable:")
     gc.collect()
     wait_until(lambda: not is_alive(relay, session), 30, "the session is closed")
 
@@ -205,3 +207,27 @@ def test_a_forked_child_leaves_a_long_session_to_its_parent(relay, monkeypatch):
         connection.disconnect()
         assert session_of(connection) == session
         assert is_alive(relay, session)
+
+
+def test_an_unsent_close_does_not_open_the_circuit_breaker(relay, monkeypatch):
+    monkeypatch.setattr(sockets, "ClerkOptions", partial(sockets.ClerkOptions, close_timeout=0.001))
+    with Redis(host=relay.address, socket_timeout=600, circuit_breaker=True) as client:
+        assert client.incr("unsent") == 1
+        with monkeypatch.context() as patch:
+            patch.setattr(sockets.Driver, "_send", lambda driver, now: time.sleep(0.01))
+            client.close()
+        assert client.incr("unsent") == 2
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_a_connection_can_be_closed_after_its_event_loop_has_ended(relay):
+    client = twin.Redis(host=relay.address, socket_timeout=600)
+
+    async def reconnect():
+        [connection] = client.connection_pool._available_connections
+        await connection.disconnect(nowait=True)
+        async with client:
+            return await client.incr("loops")
+
+    assert uvloop.run(client.incr("loops")) == 1
+    assert uvloop.run(reconnect()) == 2

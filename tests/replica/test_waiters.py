@@ -158,6 +158,19 @@ def test_in_a_session_a_number_gets_its_element_though_another_attempt_took_it(r
     assert [attempt.replies for attempt in attempts] == [[[b"q", b"a"]]] * 2
 
 
+def test_the_session_of_a_blocked_command_is_not_evicted(rig, monkeypatch):
+    monkeypatch.setattr("balsadb.kv.state.sessions.SESSIONS_MAX", 4)
+    busy, idle = (do(rig, f"SESSION OPEN evictable:{name} 3600000").decode() for name in "ab")
+    pop = begin(rig, f"ONCE {busy} 1 1 BLPOP q 0")
+    for _ in range(14):
+        rig.pass_time(5_000)
+        rig.tick()
+    do(rig, "SESSION OPEN n 60000")
+    do(rig, "RPUSH q a")
+    assert pop.replies == [[b"q", b"a"]]
+    assert isinstance(do(rig, f"SESSION INFO {idle}"), ErrorReply)
+
+
 def test_in_a_transaction_nothing_waits(rig):
     request = Request(
         ConnectionOrder(), RequestKind.WRITE, [[b"EXEC", b"1"], [b"BLPOP", b"q", b"0"]], (), 1, 9

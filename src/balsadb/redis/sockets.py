@@ -6,6 +6,7 @@ same class and settings, of which only the socket and the login are used.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import random
 from collections import deque
@@ -88,6 +89,8 @@ class Driver:
             raw=True,
             breaker=setup.has_breaker,
         )
+        if options.session_ttl > LONG_TIMEOUT:
+            self.core.lengthen_sessions(options.session_ttl)
         self.lock = RLock()
         """Guards the core and this object. It is never held while waiting for a reply."""
         self.turned_away: Exception | None = None
@@ -225,7 +228,7 @@ class Driver:
     def close_long_sessions(self) -> None:
         """Send SESSION CLOSE without awaiting the reply.
 
-        Short-lived clients would fill the cluster's session table. A session with the default TTL stays,
+        Leftover sessions make the servers evict those of live clients. A session with the default TTL stays,
         which saves two writes if the connection is opened again.
         """
         core = self.core
@@ -233,8 +236,10 @@ class Driver:
             return
         with self.lock:
             now = monotonic()
-            if core.end_session(now) is not None:
-                self._send(now)
+            if (call := core.end_session(now)) is not None:
+                with contextlib.suppress(RuntimeError):  # the socket's event loop has ended
+                    self._send(now)
+                core.abandon(call)  # if it is unsent, its timeout would open the circuit breaker
 
     def forget(self, reason: str) -> None:
         """Tell the core that all sockets are being closed. The caller holds the lock."""

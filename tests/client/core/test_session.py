@@ -280,6 +280,26 @@ def test_a_session_that_may_have_ended_while_nothing_was_asked_is_not_used():
     assert play.sends() == [f"SESSION OPEN {NONCE.decode()} 60000"]
 
 
+def test_a_long_session_that_may_have_been_evicted_is_closed_and_replaced():
+    play = SessionPlay()
+    play.core.lengthen_sessions(600.0)
+    opening = f"SESSION OPEN evictable:{NONCE.decode()} 600000"
+    play.submit()
+    assert play.sends() == [opening]
+    play.reply(bulk(b"id"))
+    play.sends()
+    play.reply(b":1\r\n")
+    play.wait(59.0)
+    play.submit()
+    assert play.sends() == ["ONCE id 2 2 APPEND k v"]
+    play.reply(b":2\r\n")
+    play.wait(60.0)
+    play.submit()
+    assert play.sends() == ["SESSION CLOSE id", opening]
+    play.reply(b"+OK\r\n" + bulk(b"new"))
+    assert play.sends() == ["ONCE new 1 1 APPEND k v"]
+
+
 def test_closing_closes_an_idle_session_over_an_open_connection_and_never_waits_for_another():
     play = SessionPlay()
     assert play.core.end_session(play.now) is None

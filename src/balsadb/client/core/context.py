@@ -24,6 +24,8 @@ class Context:
         """See `Router.extend_deadlines`."""
         self.late_backoff = 0.0
         """See `Router.set_late_backoff`."""
+        self.nonce_prefix = b""
+        """See `Router.lengthen_sessions`."""
         self.now = -inf
         """The time of the latest event."""
         self.paused_at: float | None = None

@@ -33,6 +33,7 @@ from balsadb.client.core.spread.whole import Whole, join_finished
 from balsadb.client.core.status import Status
 from balsadb.client.protocol.encoding import Command, Kind, encode
 from balsadb.client.protocol.handshake import Handshake
+from balsadb.kv.protocol.limits import EVICTABLE_NONCE
 
 CATCH_UP_SECONDS: Final = 0.6
 """What a working shard's calls have left at least, after connecting to another has used up their time."""
@@ -145,8 +146,9 @@ class Router:
         """Back off for this long once more rounds have failed than in any failover."""
         self._context.late_backoff = seconds
 
-    def set_session_ttl(self, seconds: float) -> None:
-        """Set the TTL of the sessions that are opened from now on."""
+    def lengthen_sessions(self, seconds: float) -> None:
+        """Give new sessions this TTL, and let the servers evict them, since nobody may close them."""
+        self._context.nonce_prefix = EVICTABLE_NONCE
         self.options = replace(self.options, session_ttl=seconds)
         self._context.options = self.options
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.client.protocol.encoding import Command, Kind, bulk, command
-from balsadb.kv.protocol.limits import SESSION_WINDOW
+from balsadb.kv.protocol.limits import EVICTABLE_IDLE_MS, EVICTABLE_NONCE, SESSION_WINDOW
 
 RENEWALS: Final = 3
 """Number of renewals per session TTL; with three, a session survives one failed renewal."""
@@ -29,6 +29,7 @@ class Session:
 
     __slots__ = (
         "_acknowledged",
+        "_guaranteed",
         "_head",
         "_large",
         "_lowest",
@@ -55,11 +56,12 @@ class Session:
         self.is_over = False
         """True once the session has expired or was abandoned. Nothing more is sent in it."""
         self.renewed_at = 0.0
-        """When the last successful renewal was sent. The session lives at least `ttl` from then."""
+        """When the last successful renewal was sent. The session expires `ttl` from then, or later."""
         self.renewing = False
         """True while a SESSION OPEN or KEEPALIVE is in flight."""
         self.retry_at = 0.0
         """No renewal is tried before this time."""
+        self._guaranteed = min(ttl, EVICTABLE_IDLE_MS / 1000) if nonce.startswith(EVICTABLE_NONCE) else ttl
         self._head = b""
         self._next = 1
         self._lowest = 1
@@ -119,6 +121,10 @@ class Session:
     def may_be_over(self, now: float) -> bool:
         """Tell whether the session may have expired on the servers."""
         return now >= self.renewed_at + self.ttl
+
+    def is_stale(self, now: float) -> bool:
+        """Tell whether the session may have expired or been evicted."""
+        return now >= self.renewed_at + self._guaranteed
 
     def next_number(self) -> int:
         """Allocate the sequence number of the next write."""

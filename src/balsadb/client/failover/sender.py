@@ -100,7 +100,7 @@ class Sender:
     def _lengthen_sessions(self) -> None:
         if not self._has_long_sessions:
             self._has_long_sessions = True
-            self.core.set_session_ttl(WORKER_SESSION_SECONDS)
+            self.core.lengthen_sessions(WORKER_SESSION_SECONDS)
             self.end_session()
 
     def repeat(self, command: Command) -> Call:

@@ -144,6 +144,8 @@ def _open(space: Keyspace, argv: list[bytes]) -> Reply:
     reply = space.state.sessions.open(nonce, ttl_ms, (space.index, space.position))
     if not isinstance(reply, ErrorReply):
         space.spent += len(reply)
+    if space.features.evicted_sessions:
+        space.state.sessions.evict()
     return reply
 
 

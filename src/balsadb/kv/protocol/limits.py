@@ -51,6 +51,10 @@ SESSION_NONCE_BYTES_MAX: Final = 64
 SESSION_TTL_MS_MIN: Final = 1_000
 SESSION_TTL_MS_MAX: Final = 24 * 60 * 60 * 1_000
 """The longest TTL that a session may have."""
+EVICTABLE_NONCE: Final = b"evictable:"
+"""A session whose nonce starts with this may end before its TTL, if sessions take too much room (rule S6)."""
+EVICTABLE_IDLE_MS: Final = 60_000
+"""Such a session is never evicted sooner after its last activity."""
 SESSION_WINDOW: Final = 1_024
 """How many sequence numbers a session may use at once, counted from its lowest unacknowledged one."""
 SEQUENCE_MAX: Final = 2**62

@@ -12,7 +12,8 @@ Invariants, on every replica after the same entry:
   It ends with its user, so a later user of the same name can't see it either.
 * No user can exhaust the capacity of other users, or that of `default`.
 * A session ends by CLOSE, or one TTL of log time after its last activity, but no earlier than one TTL after
-  the first entry of the latest term (rule S6).
+  the first entry of the latest term (rule S6). If its nonce allows eviction, only `EVICTABLE_IDLE_MS` of the
+  TTL are guaranteed.
 * From feature level 4 on, every reply is stored. The limits on memory refuse a command before it runs.
 * Sizes and counts are bounded by constants, never by anything local to a node.
 
@@ -42,6 +43,8 @@ from balsadb.kv.protocol.errors import (
     USER_SESSIONS_TOO_LARGE,
 )
 from balsadb.kv.protocol.limits import (
+    EVICTABLE_IDLE_MS,
+    EVICTABLE_NONCE,
     KEPT_BYTES_MAX,
     REPLIES_BYTES_MAX,
     SESSION_BYTES_MAX,
@@ -78,6 +81,11 @@ never locked out."""
 _SESSION_SHARE: Final = 4
 """One session may hold a quarter of what is still free of `KEPT_BYTES_MAX`: a fifth of it all, if alone."""
 
+_EVICTION_SHARE: Final = 4
+"""Sessions are evicted above a quarter of a limit, which is before any user's quota refuses one."""
+_EVICTIONS_PER_OPEN: Final = 2
+"""More than one, so that the table shrinks again after a burst."""
+
 _Revision = tuple[int, int]
 """Log index, and position in the entry's batch."""
 
@@ -104,6 +112,10 @@ class Session:
         self.bytes = 0
         """Total bytes charged for the command records in `done`."""
         self.epoch = _NEW
+
+    def guaranteed_ms(self) -> int:
+        """Return how long the session lasts without activity, however many others there are."""
+        return min(self.ttl_ms, EVICTABLE_IDLE_MS) if self.nonce.startswith(EVICTABLE_NONCE) else self.ttl_ms
 
     def copy(self) -> Session:
         """Return a mutable copy."""
@@ -175,6 +187,8 @@ class Sessions:
         self._by_nonce: dict[bytes, Session] = {}
         self._queues: dict[int, OrderedDict[bytes, Session]] = {}
         """For each TTL, its sessions in the order of their last activity."""
+        self._evictable: OrderedDict[bytes, Session] = OrderedDict()
+        """The sessions that may be evicted, in the order of their last activity."""
         self._latest: Session | None = None
         """The session that the current entry has renewed last. It is alive, at the end of its queue, and in
         no checkpoint."""
@@ -236,6 +250,16 @@ class Sessions:
     def _head(self, queue: OrderedDict[bytes, Session]) -> tuple[int, _Revision, Session]:
         session = next(iter(queue.values()))
         return self._end_ms(session), session.heard, session
+
+    def evict(self) -> None:
+        """If sessions take too much room, end a few evictable ones that have been idle the longest."""
+        for _ in range(min(_EVICTIONS_PER_OPEN, len(self._evictable))):
+            if len(self) * _EVICTION_SHARE <= SESSIONS_MAX and self.bytes * _EVICTION_SHARE <= KEPT_BYTES_MAX:
+                return
+            session = next(iter(self._evictable.values()))
+            if max(session.heard_ms, self.term_ms) + EVICTABLE_IDLE_MS > self._now_ms:
+                return
+            self._remove(session)
 
     # --------------------------------------------------------------- commands
 
@@ -420,6 +444,8 @@ class Sessions:
             self._write(session)
         session.heard_ms, session.heard = self._now_ms, revision
         self._queues[session.ttl_ms].move_to_end(session.id)
+        if session.id in self._evictable:
+            self._evictable.move_to_end(session.id)
         self._latest = session
         return session
 
@@ -448,6 +474,8 @@ class Sessions:
             self._shares.setdefault(session.owner, Share()).ids[session.id] = None
         self._by_id[session.id] = self._by_nonce[session.nonce] = session
         self._queues.setdefault(session.ttl_ms, OrderedDict())[session.id] = session
+        if session.nonce.startswith(EVICTABLE_NONCE):
+            self._evictable[session.id] = session
 
     def _write(self, session: Session) -> None:
         session.epoch = self._epoch
@@ -462,6 +490,7 @@ class Sessions:
         del queue[session.id]
         if not queue:
             del self._queues[session.ttl_ms]
+        self._evictable.pop(session.id, None)
         self._charge(session, -session.bytes)
         if session.owner:
             share = self._shares[session.owner]

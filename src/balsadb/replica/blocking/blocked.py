@@ -154,7 +154,7 @@ class BlockedCommands(RequestQueue):
             if session is None:
                 waiter.retrying, request.deadline_ms = True, FOREVER
                 self._proposals.add(request)
-            elif now_ms >= waiter.renewed_ms + session.ttl_ms // 3 and (
+            elif now_ms >= waiter.renewed_ms + session.guaranteed_ms() // 3 and (
                 waiter.renewal is None or waiter.renewal.replies is not None
             ):
                 renewal = self._requests.own([b"SESSION", b"KEEPALIVE", id], len(id))

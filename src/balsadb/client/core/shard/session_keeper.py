@@ -32,11 +32,12 @@ class SessionKeeper:
         """Return the session for the held writes. If it has no id yet, SESSION OPEN is pending."""
         context = self._context
         session = self.session
-        if session is not None and session.id and session.may_be_over(context.now) and session.is_idle:
-            self.expired(session)
+        if session is not None and session.id and session.is_stale(context.now) and session.is_idle:
+            self._retire(session)
             session = None
         if session is None:
-            session = Session(b"%032x" % context.random.getrandbits(128), context.options.session_ttl)
+            nonce = b"%b%032x" % (context.nonce_prefix, context.random.getrandbits(128))
+            session = Session(nonce, context.options.session_ttl)
             self.session = session
         if not (session.id or session.renewing):
             session.renewing = True
@@ -45,6 +46,13 @@ class SessionKeeper:
             deadline = self._queue.held[0].deadline
             self._queue.add(Call(opening, Kind.READ, deadline, then=partial(self._opened, session)))
         return session
+
+    def _retire(self, session: Session) -> None:
+        """Give up a session in which a retry might find that its write's outcome is unknown."""
+        self.expired(session)
+        if not session.may_be_over(self._context.now):
+            closing = command(Kind.READ, b"SESSION", b"CLOSE", session.id)
+            self._queue.add(Call(closing, Kind.READ, self._queue.held[0].deadline, then=lambda call: None))
 
     def _opened(self, session: Session, call: Call) -> None:
         session.renewing = False
