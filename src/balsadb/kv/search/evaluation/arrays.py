@@ -149,8 +149,8 @@ def _union(parts: list[Found], takes_greatest: bool) -> Found:
     scores = np.concatenate([part.all_scores() for part in parts]) if has_scores else None
     if (numbers[1:] > numbers[:-1]).all():
         return Found(numbers, scores)
-    least = numbers.min()
-    if (span := int(numbers.max() - least) + 1) < SPARSE * len(numbers):
+    least = np.min(numbers)
+    if (span := int(np.max(numbers) - least) + 1) < SPARSE * len(numbers):
         distinct = np.arange(least, least + span)
         places = numbers - least
     else:

@@ -212,7 +212,7 @@ class _OldText:
     def measure(self) -> tuple[int, int]:
         """Return the length, and the greatest frequency."""
         counts = np.bincount(self._words - GAP)
-        return len(self._words) - int(counts[0]), int(counts[1:].max())
+        return len(self._words) - int(counts[0]), int(np.max(counts[1:]))
 
     def postings(self, word: Word) -> Postings:
         places = word.places(self._terms, self._arrays.meter)
