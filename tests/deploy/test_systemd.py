@@ -144,7 +144,7 @@ def test_a_new_node_of_a_shard_has_started_while_it_waits_for_its_cluster(manage
 
     async def reason() -> bytes:
         waiting = asyncio.create_task(bootstrap.identify())
-        while b"--join" not in (message := await asyncio.to_thread(manager.recv, 1024)):
+        while b"no cluster" not in (message := await asyncio.to_thread(manager.recv, 1024)):
             pass
         waiting.cancel()
         return message

@@ -210,6 +210,8 @@ def test_a_pool_of_redis_py_with_the_programs_own_class_runs_a_write_once(url, c
 
 
 @pytest.mark.slow
+# redis-py 5.0 leaves a Unix socket to the garbage collector if it fails to connect.
+@pytest.mark.filterwarnings(f"{'ignore' if redis.VERSION < (5, 1) else 'error'}::ResourceWarning")
 def test_a_unix_socket_has_a_session_and_outlives_a_restart(socket_path):
     async def count():
         async with balsadb.redis.asyncio.Redis(unix_socket_path=str(socket_path), db=2) as client:

@@ -161,5 +161,7 @@ def compare(seed: int) -> str:
         expected[name] = pool.connection_kwargs.get(name)
     assert seen == expected, f"{differences(seen, expected)}: {case}"
     assert has_failover(ours), f"no failover: {case}"
-    assert issubclass(ours.connection_class, case.arguments.get("connection_class", object)), case
+    # In redis-py's own asyncio pool, a rediss:// URL may have replaced the argument.
+    kind = pool.connection_class if case.is_foreign else case.arguments.get("connection_class", object)
+    assert issubclass(ours.connection_class, kind), case
     return "same"
