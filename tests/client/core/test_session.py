@@ -289,11 +289,12 @@ def test_a_long_session_that_may_have_been_evicted_is_closed_and_replaced():
     play.reply(bulk(b"id"))
     play.sends()
     play.reply(b":1\r\n")
-    play.wait(59.0)
+    assert play.core.wake_at() == pytest.approx(play.now + 60.0 / RENEWALS)
+    play.now += 59.0  # without a tick, as in a synchronous client between two calls
     play.submit()
     assert play.sends() == ["ONCE id 2 2 APPEND k v"]
     play.reply(b":2\r\n")
-    play.wait(60.0)
+    play.now += 60.0
     play.submit()
     assert play.sends() == ["SESSION CLOSE id", opening]
     play.reply(b"+OK\r\n" + bulk(b"new"))

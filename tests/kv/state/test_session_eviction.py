@@ -40,6 +40,19 @@ def test_large_replies_are_evicted_and_their_commands_never_run_again(monkeypatc
     assert timed.read("LLEN jobs") == 1
 
 
+def test_a_command_that_is_refused_for_lack_of_memory_makes_room_for_its_retry(monkeypatch):
+    monkeypatch.setattr("balsadb.kv.state.sessions.KEPT_BYTES_MAX", 20_000)
+    timed = Timed()
+    timed.may_end_early = True
+    timed.do(f"SET large {'x' * 20_000}")
+    write = f"ONCE {timed.open('live', DAY)} 1 1 INCR n"
+    leftovers = [timed.open(f"evictable:{number}", DAY) for number in range(50)]
+    timed.do(f"ONCE {leftovers[-1]} 1 1 GETDEL large")
+    timed.now_ms += MINUTE
+    assert timed.do(write).startswith("-TRYAGAIN")
+    assert timed.do(write) == 1
+
+
 @pytest.mark.parametrize("seed", range(3))
 def test_eviction_follows_a_model_through_elections_and_restarts(monkeypatch, seed):
     monkeypatch.setattr("balsadb.kv.state.sessions.SESSIONS_MAX", 80)
@@ -62,7 +75,7 @@ def test_eviction_follows_a_model_through_elections_and_restarts(monkeypatch, se
             prefix = "evictable:" if rng.random() < 0.95 else ""
             active_at[timed.open(f"{prefix}{number}", DAY + rng.choice([0, -DAY // 2]))] = timed.now_ms
             idle = [id for id, at in active_at.items() if "evictable" in id and at + MINUTE <= timed.now_ms]
-            for id in idle[: min(2, max(0, len(active_at) - 20))]:
+            for id in idle[: max(0, len(active_at) - 20)]:
                 del active_at[id]
                 evicted += 1
         if rng.random() < 0.05:

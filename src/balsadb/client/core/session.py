@@ -29,7 +29,6 @@ class Session:
 
     __slots__ = (
         "_acknowledged",
-        "_guaranteed",
         "_head",
         "_large",
         "_lowest",
@@ -37,6 +36,7 @@ class Session:
         "_open",
         "_release_at",
         "asked_at",
+        "guaranteed",
         "id",
         "is_over",
         "nonce",
@@ -61,7 +61,8 @@ class Session:
         """True while a SESSION OPEN or KEEPALIVE is in flight."""
         self.retry_at = 0.0
         """No renewal is tried before this time."""
-        self._guaranteed = min(ttl, EVICTABLE_IDLE_MS / 1000) if nonce.startswith(EVICTABLE_NONCE) else ttl
+        self.guaranteed = min(ttl, EVICTABLE_IDLE_MS / 1000) if nonce.startswith(EVICTABLE_NONCE) else ttl
+        """How long the session lasts without a renewal, even if the servers evict sessions."""
         self._head = b""
         self._next = 1
         self._lowest = 1
@@ -95,7 +96,7 @@ class Session:
 
     def renew_at(self) -> float:
         """Return when the session should next be renewed."""
-        due = self.renewed_at + self.ttl / RENEWALS
+        due = self.renewed_at + self.guaranteed / RENEWALS
         if self._acknowledged <= self._large < self._lowest:
             due = min(due, self._release_at)
         return due if due > self.retry_at else self.retry_at
@@ -124,7 +125,7 @@ class Session:
 
     def is_stale(self, now: float) -> bool:
         """Tell whether the session may have expired or been evicted."""
-        return now >= self.renewed_at + self._guaranteed
+        return now >= self.renewed_at + self.guaranteed
 
     def next_number(self) -> int:
         """Allocate the sequence number of the next write."""

@@ -68,6 +68,8 @@ def run_once(space: Keyspace, header: list[bytes], checksum: bytes, run: Callabl
     if not isinstance(found, Session):
         if isinstance(found, CommandRecord):
             return found.repeat(checksum or checksum_of(header[HEADER_ARGUMENTS:]))
+        if space.features.evicted_sessions:
+            sessions.evict()  # makes room for the retry
         return found
     reply = space.inside(space, header[HEADER_ARGUMENTS:], _NOT_ONCE) if run is None else run()
     if reply is not _OK and type(reply) is not int:

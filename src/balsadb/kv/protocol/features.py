@@ -171,7 +171,7 @@ class Features:
         self.derived_settings = level >= LENIENT
         """A backup of several shards marks the memory settings that their merge has added."""
         self.evicted_sessions = level >= LENIENT
-        """SESSION OPEN makes room by ending idle sessions that allow it (rule S6)."""
+        """SESSION OPEN and a refused ONCE make room by ending idle sessions that allow it (rule S6)."""
         self.inline_bytes = self.newest_limits.inline_bytes if level >= LENIENT else ALL_INLINE
         """A longer value is stored apart from its key, and a new expiry time adds only its length to the
         checksum."""

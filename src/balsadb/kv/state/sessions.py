@@ -83,8 +83,8 @@ _SESSION_SHARE: Final = 4
 
 _EVICTION_SHARE: Final = 4
 """Sessions are evicted above a quarter of a limit, which is before any user's quota refuses one."""
-_EVICTIONS_PER_OPEN: Final = 2
-"""More than one, so that the table shrinks again after a burst."""
+_EVICTIONS_MAX: Final = 4_096
+"""Bounds the work of one command. Many small sessions may be older than those that hold the memory."""
 
 _Revision = tuple[int, int]
 """Log index, and position in the entry's batch."""
@@ -252,8 +252,8 @@ class Sessions:
         return self._end_ms(session), session.heard, session
 
     def evict(self) -> None:
-        """If sessions take too much room, end a few evictable ones that have been idle the longest."""
-        for _ in range(min(_EVICTIONS_PER_OPEN, len(self._evictable))):
+        """While sessions take too much room, end the evictable one that has been idle the longest."""
+        for _ in range(min(_EVICTIONS_MAX, len(self._evictable))):
             if len(self) * _EVICTION_SHARE <= SESSIONS_MAX and self.bytes * _EVICTION_SHARE <= KEPT_BYTES_MAX:
                 return
             session = next(iter(self._evictable.values()))

@@ -81,7 +81,7 @@ def _can_be_resent(calls: list[Call], now: float) -> bool:
         session = call.session
         if call.kind is Kind.PLAIN or call.command.moves_cursor:
             return False
-        if session is not None and session.may_be_over(now + min(RESEND_SECONDS, session.ttl / 3)):
+        if session is not None and session.is_stale(now + min(RESEND_SECONDS, session.guaranteed / 3)):
             return False
         if call.ordered and call.kind is Kind.READ:
             has_ordered_read = True

@@ -96,7 +96,7 @@ class SessionKeeper:
         elif isinstance(call.error, CommandError) and call.error.code == "SESSIONEXPIRED":
             self.expired(session)
         else:  # there is probably no leader, so retry a little later
-            session.retry_at = self._context.now + session.ttl / (4 * RENEWALS)
+            session.retry_at = self._context.now + session.guaranteed / (4 * RENEWALS)
 
     def expired(self, session: Session) -> None:
         """Record that a session has expired. Nothing sent in it can run from now on."""
