@@ -11,6 +11,7 @@ The kernel, the file system, C libraries and other programs remain those of Linu
 """
 
 import atexit
+import ctypes
 import errno
 import fcntl
 import os
@@ -30,6 +31,7 @@ OPEN_FILES = 256
 TEMPORARY_LENGTH = len("/private/var/folders/zz/zyxvpxvq6csfxvn_n0000000000000/T")
 SOCKET_PATH_BYTES = 104
 F_FULLFSYNC = 51
+FOOTPRINT_WORD = 9
 PATHS = ("/proc/", "/sys/", "/dev/full/", "/dev/shm/")
 NAMES = {
     os: "copy_file_range eventfd fdatasync getrandom getresgid getresuid getxattr listxattr memfd_create "
@@ -52,8 +54,8 @@ class System(ModuleType):
     def __getattribute__(self, name, get=ModuleType.__getattribute__, frame=sys._getframe, ours=OURS):
         value = get(self, name)
         if name == "platform" and value == "linux":
-            caller = frame(1)
-            if caller.f_code.co_filename.startswith(ours):
+            path = frame(1).f_code.co_filename
+            if path.startswith(ours) or "/src/balsadb/" in path:  # or an earlier release
                 return "darwin"
         return value
 
@@ -107,6 +109,16 @@ def add_what_macos_has():
         user, system, peak, *rest = real(who)
         return resource.struct_rusage((user, system, peak * 1024, *rest))
 
+    def footprint(library, pid, flavor, words):
+        try:
+            with open(f"//proc/{pid}/statm") as file:  # `check_path` does not hide this spelling
+                resident, shared = map(int, file.read().split()[1:3])
+        except OSError:
+            return -1
+        words[FOOTPRINT_WORD] = (resident - shared) * resource.getpagesize()
+        return 0
+
+    ctypes.CDLL.proc_pid_rusage = footprint
     fcntl.F_FULLFSYNC = F_FULLFSYNC
     fcntl.fcntl = control
     resource.getrusage = usage_in_bytes
