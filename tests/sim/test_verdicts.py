@@ -342,6 +342,37 @@ def test_a_copy_of_a_disputed_state_breaks_no_tie():
         assert lab.all_have(b"a:%d," % bad, DRIFTS)
 
 
+def test_a_trusted_leader_repairs_a_node_that_is_ahead_and_restarts_unnoticed():
+    with Lab(5, snapshots=True) as lab:
+        bad = lab.leader()
+        good, late, lost, lost_later = lab.followers()
+        lab.crash(late)
+        lab.crash(lost)
+        lab.answers(lab.send(good, f"a:{bad},", key=DRIFTS))
+        lab.start_many(bad, 100, 200)
+        lab.run(3_000)
+        commit = lab.replica(good).node.commit_index
+        lab.network.drops = lambda message: message.target == good and getattr(message, "commit", 0) > commit
+        lab.answers(lab.send(bad, "b:0,"))
+        lab.crash(lost_later)
+        lab.restart(late)  # which needs a snapshot before it can acknowledge entries
+        lab.replica(bad).node.transfer_leadership(good)
+        lab.servers[bad].wake()
+        assert lab.wait(lambda: lab.leads(good), 1_000)
+        assert lab.replica(good).node.commit_index == commit
+        lab.network.drops = None
+        lab.run(4_000)
+        lab.replica(bad).take_snapshot()
+        lab.servers[bad].wake()
+        lab.run(500)
+        lab.servers[good].lost = lambda peer: None
+        lab.servers[bad].flags = {"trust_node": good}
+        lab.restart(bad)
+        lab.run(5_000)
+        assert lab.all_have(b"a:%d," % bad, DRIFTS)
+        assert lab.answers(lab.send(late, "c:0,")) == [8]
+
+
 def test_a_node_that_has_stopped_behind_another_one_sees_that_they_differ():
     with Lab(2) as lab:
         lab.answers(lab.send(1, "a:2,", key=DRIFTS))

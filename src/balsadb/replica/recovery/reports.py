@@ -69,9 +69,10 @@ class Reports:
             return False
         is_news = known is None or self.is_silent(source) or _summary(report) != _summary(known)
         self._newest[source], self._heard[source] = report, self._node.core.now
-        if report.diverged:
+        # A restarted peer has lost its older checksums, and could not settle a dispute about them.
+        if report.diverged or (known is not None and report.boot != known.boot):
             self._checksums.forget(source)
-        else:
+        if not report.diverged:
             self._checksums.take(source, report.applied, report.checksums)
         return is_news
 
