@@ -66,6 +66,10 @@ class SimulatedShards:
         self.until(lambda: call.done)
         return call.error or call.reply
 
+    def hold_replies(self, holds: bool) -> None:
+        """Stop the Clerk from reading its replies, or let it go on."""
+        self._sockets.pause(holds)
+
     def count_work(self, rounds: int) -> tuple[float, float]:
         """Send each shard an INCR every 10 ms; return the messages and the log entries for each."""
         groups, scheduler = self.world.groups(), self.world.scheduler

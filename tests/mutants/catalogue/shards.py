@@ -105,12 +105,11 @@ SHARD_BUGS = (
         ),
         focus=SPLITS | {"raises": 0.01},
     ),
-    mutant(
+    scripted(
         "a newcomer that was removed never learns of the decision",
         "D3",
-        200,
+        "sim/lab/test_lab_shards.py::test_a_newcomer_that_never_gets_the_decision_by_raft_asks_for_it",
         ("shards.newcomer:Newcomer._told", "if report is not None and", "if False and"),
-        focus=ROUGH_SPLITS,
     ),
     mutant(
         "only the leader of a fence aborts it",
@@ -219,12 +218,11 @@ SHARD_BUGS = (
         ),
         focus=SPREADS,
     ),
-    mutant(
+    scripted(
         "a write that may have run is divided",
         "D9",
-        100,
+        "sim/lab/test_lab_shards.py::test_a_write_of_many_slots_whose_reply_is_lost_in_a_spread_runs_once",
         ("client.core.spread.placement:Placement._must_ask", "return call.is_open and", "return False and"),
-        focus=SPREADS,
     ),
     mutant(
         "CROSSSLOT takes precedence over a session's reply",

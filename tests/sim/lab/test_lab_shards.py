@@ -109,6 +109,30 @@ def test_another_leader_ends_a_change_that_was_begun():
     assert shards.call("MGET", *KEYS) == KEYS
 
 
+def test_a_newcomer_that_never_gets_the_decision_by_raft_asks_for_it():
+    shards = filled()
+    home = shards.world
+    splitter = shards.begin_spread(home)
+    shards.until(lambda: getattr(home.reference.state.shards.map.fence, "prepared", ()))
+    newcomer = home.reference.state.shards.map.fence.prepared[0]
+    home.network.cut([(voter, newcomer) for voter in home.configuration.voters])
+    shards.until(lambda: splitter.is_done() and home.is_settled())
+    assert home.find(newcomer) in home.groups()[1].servers.values()
+
+
+def test_a_write_of_many_slots_whose_reply_is_lost_in_a_spread_runs_once():
+    shards = filled()
+    home = shards.world
+    shards.hold_replies(True)
+    deleting = shards.submit("DEL", *KEYS, seconds=30)
+    shards.until(lambda: len(home.reference) == 0)
+    shards.until(shards.begin_spread(home).is_done)
+    home.connections.lose_replies(0)
+    home.scheduler.after(1_000, shards.hold_replies, False)
+    shards.until(lambda: deleting.done)
+    assert (deleting.error, deleting.reply) == (None, len(KEYS))
+
+
 UNRELIABLE = {"loss": 0.1, "duplication": 0.05, "straggling": 0.02, "proxy_cuts": 0.1}
 
 
