@@ -11,7 +11,7 @@ from balsadb.redis import Connection, ConnectionPool, Redis, failover, sockets
 
 pytestmark = pytest.mark.slow
 
-OPEN = re.compile(rb"OPEN\r\n\$32\r\n\w+\r\n\$\d+\r\n(\d+)")
+OPEN = re.compile(rb"OPEN\r\n\$\d+\r\n\S+\r\n\$\d+\r\n(\d+)")
 
 
 @pytest.fixture

@@ -101,6 +101,17 @@ def hide_paths_from(name):
             functions.add(checked)
 
 
+def footprint(library, pid, flavor, words):
+    """Stand in for `proc_pid_rusage`."""
+    try:
+        with open(f"//proc/{pid}/status") as file:  # `check_path` does not hide this spelling
+            kib = [int(line.split()[1]) for line in file if line.startswith(("RssAnon", "RssShmem"))]
+    except OSError:
+        return -1
+    words[FOOTPRINT_WORD] = sum(kib) * 1024
+    return 0
+
+
 def add_what_macos_has():
     def control(file, command, *argument, real=fcntl.fcntl, sync=os.fsync):
         return sync(file) if command == F_FULLFSYNC else real(file, command, *argument)
@@ -109,19 +120,11 @@ def add_what_macos_has():
         user, system, peak, *rest = real(who)
         return resource.struct_rusage((user, system, peak * 1024, *rest))
 
-    def footprint(library, pid, flavor, words):
-        try:
-            with open(f"//proc/{pid}/statm") as file:  # `check_path` does not hide this spelling
-                resident, shared = map(int, file.read().split()[1:3])
-        except OSError:
-            return -1
-        words[FOOTPRINT_WORD] = (resident - shared) * resource.getpagesize()
-        return 0
-
     ctypes.CDLL.proc_pid_rusage = footprint
     fcntl.F_FULLFSYNC = F_FULLFSYNC
     fcntl.fcntl = control
     resource.getrusage = usage_in_bytes
+    select.POLLHUP |= select.POLLRDHUP
     socket.TCP_KEEPALIVE = socket.TCP_KEEPIDLE
 
 

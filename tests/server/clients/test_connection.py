@@ -249,7 +249,8 @@ def test_a_client_that_has_left_leaves_no_garbage(server):
         del transport.protocol
 
     come_and_go()
-    gc.collect()
+    while gc.collect():  # the finalizers of earlier tests' garbage can make more
+        pass
     come_and_go()
     assert gc.collect() == 0
 

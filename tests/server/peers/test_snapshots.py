@@ -645,7 +645,10 @@ def test_of_two_offers_at_once_the_later_one_counts(tmp_path):
         first, second = SimpleNamespace(close=lambda: None), SimpleNamespace(close=lambda: None)
         later = Offer(71, 8, OTHER.files)
         begin = receiver.receiver.begin
-        old, new = await asyncio.gather(begin(first, OTHER), begin(second, later), return_exceptions=True)
+        async with receiver.receiver._files:  # or the first might finish before the second begins
+            both = asyncio.gather(begin(first, OTHER), begin(second, later), return_exceptions=True)
+            await asyncio.sleep(0)
+        old, new = await both
         assert isinstance(old, snapshots.ProtocolError)
         assert new == Resume(0, 0)
         assert receiver.receiver._incoming.offer == later

@@ -62,6 +62,7 @@ def test_the_measure_rises_and_falls_and_leaves_mapped_files_out(tmp_path, flags
             assert budget.measure() - before < size // 2
 
 
+@pytest.mark.needs("/proc")
 def test_the_budget_holds_when_no_descriptor_is_free():
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     with measured() as (budget, process):
