@@ -3,14 +3,17 @@
 They can strike between any two steps, so here they strike at every line of the Clerk, one after the other.
 """
 
+import itertools
 import os
 import signal
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from queue import SimpleQueue
 
 import pytest
 from child_programs import run
@@ -19,6 +22,7 @@ from scripted_server import ScriptedServer, answer_writes_only
 import balsadb.client
 from balsadb.client import BlockingClerk
 from balsadb.errors import NotApplied, OutcomeUnknown
+from interrupts import interrupt
 
 OURS = str(Path(balsadb.client.__file__).parent)
 
@@ -54,6 +58,49 @@ def test_calls_in_the_middle_of_a_call():
             line += 1
         assert line > 50
         assert server.data == {b"outer": b"%d" % line, b"inner": b"%d" % (line - 1)}
+
+
+def interrupt_one_of_two_calls(clerk, step, is_first):
+    """The thread of the first call does the I/O, while that of the second sleeps."""
+    begun = SimpleQueue()
+    returned = SimpleQueue()
+    selector = clerk._sockets._selector
+
+    def select(seconds, real=selector.select):
+        if seconds != 0:  # the first call has been sent
+            del selector.select
+            begun.put(None)
+            time.sleep(0.003)
+        return real(seconds)
+
+    def other():
+        if is_first:
+            begun.get()
+        with suppress(OutcomeUnknown):
+            clerk.get("k")
+        returned.put(None)
+
+    selector.select = select
+    threading.Thread(target=other, daemon=True).start()
+    if not is_first:
+        begun.get()
+    was_interrupted = interrupt(step, partial(clerk.get, "k"))
+    begun.put(None)
+    returned.get(timeout=30)
+    return was_interrupted
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_first", [True, False])
+def test_an_exception_in_one_thread_leaves_no_other_one_waiting(is_first):
+    with ScriptedServer() as server:
+        for step in itertools.count(1):
+            with BlockingClerk(server.server) as clerk:
+                clerk.put("k", "v")
+                if not interrupt_one_of_two_calls(clerk, step, is_first):
+                    break
+                assert clerk.get("k") == b"v"
+    assert step > 10
 
 
 @pytest.mark.alone

@@ -8,6 +8,7 @@ import itertools
 import signal
 import subprocess
 import sys
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 import pytest
@@ -94,9 +95,14 @@ def fill(client):
     client.function_load("#!lua name=one\nredis.register_function('one', function() return 1 end)")
 
 
+@contextmanager
 def start(cluster, url, *flags):
     words = [sys.executable, "-m", "balsadb", "import", url, "--servers", cluster.servers[0], *flags]
-    return subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        try:
+            yield process
+        finally:
+            process.kill()  # or the test would wait for a hung import even after its timeout
 
 
 @pytest.mark.parametrize(

@@ -26,6 +26,7 @@ from balsadb.client.core.call import Action, Address, Call, Close, Connect, Prob
 from balsadb.client.core.router import Router
 from balsadb.client.protocol.encoding import Command
 from balsadb.client.transport.fork import tell_when_forked
+from balsadb.client.transport.sleepers import Sleepers
 from balsadb.errors import OutcomeUnknown
 
 if TYPE_CHECKING:
@@ -65,8 +66,8 @@ class Sockets:
         self._tls = tls
         self._lock = threading.Lock()
         """Guards the core and the connections. It is not held while a thread waits."""
-        self._changed = threading.Condition(self._lock)
-        """Notified when calls finish or the worker thread leaves."""
+        self._sleepers = Sleepers()
+        """Woken when calls finish or the worker thread leaves."""
         self._inside: set[int] = set()
         """Threads that are in `call` or `close`."""
         self._worker = 0
@@ -132,12 +133,15 @@ class Sockets:
                 closing = None if self._worker else self.core.end_session(time.monotonic())
             if closing is not None:
                 self._finish([closing], me)
-            with self._lock:
-                self.core.close()
-                self._wake()
-                while self._worker:
-                    self._changed.wait()
-                self._free()
+            while True:
+                with self._lock:
+                    self.core.close()
+                    self._wake()
+                    if not self._worker:
+                        self._free()
+                        return
+                    sleep = self._sleepers.add()
+                sleep()
         finally:
             self._inside.discard(me)
 
@@ -163,20 +167,27 @@ class Sockets:
     def _finish(self, calls: list[Call], me: int) -> None:
         """Wait until `calls` are done. If no other thread is doing the I/O, do it in this one."""
         try:
-            with self._lock:
-                while self._worker and not _are_done(calls):
-                    self._changed.wait()
-                if not self.process:
-                    raise OutcomeUnknown("the thread that did the work of all was interrupted")
-                if _are_done(calls):
-                    return
-                self._worker = me
+            while True:
+                with self._lock:
+                    if not self.process:
+                        raise OutcomeUnknown("the thread that did the work of all was interrupted")
+                    if _are_done(calls):
+                        return
+                    if not self._worker:
+                        self._worker = me
+                        break
+                    sleep = self._sleepers.add()
+                sleep()
             self._work(calls)
         finally:
-            if self._worker == me:
+            if self._worker == me:  # `_work` was interrupted
                 with self._lock:
-                    self._worker = 0
-                    self._changed.notify_all()
+                    self._resign()
+
+    def _resign(self) -> None:
+        """Let another thread become the worker. If this is interrupted, `_finish` repeats it."""
+        self._sleepers.wake()
+        self._worker = 0
 
     def _work(self, calls: list[Call]) -> None:
         """Do the I/O of all threads until `calls` are done."""
@@ -197,9 +208,9 @@ class Sockets:
                     # A KeyboardInterrupt may have left the core or the connections inconsistent, so abandon
                     # them.
                     self._let_go()
-                    self._changed.notify_all()
                     raise
                 if _are_done(calls):
+                    self._resign()
                     return
                 wake = self.core.wake_at()
             seconds = None if wake is None else max(0.0, wake - time.monotonic())
@@ -215,7 +226,7 @@ class Sockets:
         core.tick(now)
         self._act(core.actions(now))
         if core.finished():
-            self._changed.notify_all()
+            self._sleepers.wake()
 
     def _wake(self) -> None:
         if self._worker and self._waker is not None:

@@ -5,6 +5,7 @@ server.py         one source server; detects restarts and stale replicas
 source.py         a standalone server, or the masters of a Redis Cluster
 following.py      tracks changed keys through keyspace notifications
 copying.py        compares and copies a batch of keys
+pool.py           the threads that work on the batches
 importer.py       the copy and compare passes over all keys
 importing.py      the order of the passes, and the result
 """

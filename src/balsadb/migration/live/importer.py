@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -21,6 +20,7 @@ from balsadb.kv.rdb.payload import relabel, unseal
 from balsadb.migration.failures import Failures
 from balsadb.migration.live.copying import Copier, Outcome
 from balsadb.migration.live.following import Follower
+from balsadb.migration.live.pool import Pool
 from balsadb.migration.live.server import SCANNED, Counts, SourceUnreachable
 from balsadb.migration.live.source import Source
 from balsadb.migration.selection import Selection
@@ -54,7 +54,7 @@ class Importer:
         self._copiers: dict[int, Copier] = {}
         """One `Copier` for each source database that has had keys during this import."""
         self._has_gap = False
-        self._pool = ThreadPoolExecutor(THREADS)
+        self._pool: Pool[Outcome] = Pool(THREADS)
         self._streams: set[tuple[int, bytes]] = set()
         """The (database, key) of each stream with consumer groups.
 
@@ -172,11 +172,11 @@ class Importer:
 
     def close(self) -> None:
         """Close all connections, and restore the source's `notify-keyspace-events`."""
-        self._pool.shutdown(wait=False, cancel_futures=True)
+        self._pool.stop()
         self._stop_following()
         self.source.close()
         self._target.close()
-        self._pool.shutdown()
+        self._pool.join()
 
     # ---------------------------------------------------------------------- helpers
 
@@ -222,13 +222,13 @@ class Importer:
         if database not in self._copiers:
             into = self._selection.target(database)
             self._copiers[database] = Copier(self.source, database, self._target, into)
-        waiting: deque[tuple[list[bytes], Future[Outcome]]] = deque()
+        waiting: deque[tuple[list[bytes], Callable[[], Outcome]]] = deque()
         in_flight: set[bytes] = set()
         differed = 0
 
         def finish() -> int:
-            keys, future = waiting.popleft()
-            outcome = future.result()
+            keys, wait = waiting.popleft()
+            outcome = wait()
             in_flight.difference_update(keys)
             self._record(database, outcome)
             done(len(keys))
@@ -238,7 +238,7 @@ class Importer:
             # SCAN may return a key twice, and two threads must not write the slices of one key.
             keys = [key for key in dict.fromkeys(group) if key not in in_flight]
             in_flight.update(keys)
-            waiting.append((keys, self._pool.submit(work, self._copiers[database], keys)))
+            waiting.append((keys, self._pool.submit(partial(work, self._copiers[database], keys))))
             if len(waiting) == IN_FLIGHT_MAX:
                 differed += finish()
         while waiting:
