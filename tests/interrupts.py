@@ -9,27 +9,27 @@ class Interrupted(BaseException):
     """Stands in for KeyboardInterrupt, which would end pytest."""
 
 
-def interrupt(step, work):
+def interrupt(step, work, exception=Interrupted):
     """Interrupt `work` at its n-th start of a function or return from C; tell whether it came that far."""
     left = step
 
-    def profile(frame, event, function):
+    def profile(frame, event, _):
         nonlocal left
         if event == "call":
             left -= not frame.f_code.co_flags & inspect.CO_GENERATOR  # closing one ignores exceptions
         elif event == "c_return":
-            # No handler runs between a lock's `__enter__` and the block of its `with`.
-            left -= function.__name__ != "__enter__" or frame.f_code.co_name == "__enter__"
+            left -= 1
         if left == 0:
-            raise Interrupted
+            raise exception
 
     gc.disable()  # finalizers ignore exceptions too
     try:
         sys.setprofile(profile)
         work()
-    except Interrupted:
+    except exception:
         return True
     finally:
         sys.setprofile(None)
         gc.enable()
+    assert left > 0, "the exception was swallowed"
     return False

@@ -64,7 +64,7 @@ def interrupt_one_of_two_calls(clerk, step, is_first):
     """The thread of the first call does the I/O, while that of the second sleeps."""
     begun = SimpleQueue()
     returned = SimpleQueue()
-    selector = clerk._sockets._selector
+    selector = clerk._sockets._poller.selector
 
     def select(seconds, real=selector.select):
         if seconds != 0:  # the first call has been sent
@@ -78,6 +78,7 @@ def interrupt_one_of_two_calls(clerk, step, is_first):
             begun.get()
         with suppress(OutcomeUnknown):
             clerk.get("k")
+        begun.put(None)
         returned.put(None)
 
     selector.select = select
@@ -100,6 +101,49 @@ def test_an_exception_in_one_thread_leaves_no_other_one_waiting(is_first):
                 if not interrupt_one_of_two_calls(clerk, step, is_first):
                     break
                 assert clerk.get("k") == b"v"
+    assert step > 10
+
+
+@pytest.mark.slow
+def test_an_interrupted_close_can_be_repeated_and_ends_the_calls_of_other_threads():
+    def read(clerk, errors):
+        try:
+            clerk.get("k")
+        except Exception as error:
+            errors.put(error)
+
+    with ScriptedServer(answer_writes_only) as server:
+        for step in itertools.count(1):
+            clerk = BlockingClerk(server.server, timeout=None)
+            clerk.put("k", "v")
+            errors = SimpleQueue()
+            threading.Thread(target=read, args=(clerk, errors), daemon=True).start()
+            while not clerk._sockets._worker:
+                time.sleep(0.001)
+            was_interrupted = interrupt(step, clerk.close)
+            clerk.close()
+            assert isinstance(errors.get(timeout=30), NotApplied | OutcomeUnknown)
+            if not was_interrupted:
+                break
+    assert step > 10
+
+
+@pytest.mark.slow
+def test_a_blocking_command_that_begins_during_a_close_is_not_sent(monkeypatch):
+    with ScriptedServer() as server, BlockingClerk(server.server) as clerk:
+        monkeypatch.setattr(clerk, "_check_open", clerk.close)
+        with pytest.raises(NotApplied, match="closed"):
+            clerk.execute("BLPOP", "list", 1)
+
+
+@pytest.mark.slow
+def test_a_time_limit_that_raises_timeout_error_is_not_taken_for_a_lost_connection():
+    with ScriptedServer() as server, BlockingClerk(server.server) as clerk:
+        for step in itertools.count(1):
+            clerk.put("k", "v")
+            assert not clerk._core.status.has_calls
+            if not interrupt(step, partial(clerk.get, "k"), TimeoutError):
+                break
     assert step > 10
 
 

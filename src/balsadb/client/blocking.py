@@ -296,6 +296,8 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
                 return other
         other = self._make_sockets()
         self._others.append(other)
+        if self._is_closed:  # by another thread, which may have missed this client
+            other.close()
         return other
 
     def _check_open(self) -> None:

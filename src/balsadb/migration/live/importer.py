@@ -32,6 +32,8 @@ if TYPE_CHECKING:
 
 THREADS: Final = 4
 """Number of worker threads. They mostly wait for the network, so the GIL is not a bottleneck."""
+JOIN_SECONDS: Final = 0.5
+"""How long the end of an import waits for each thread. One that is connecting can't be interrupted."""
 IN_FLIGHT_MAX: Final = 4 * THREADS
 """Maximum number of key batches in flight."""
 PASSED_GROUPS: Final = 256
@@ -176,7 +178,7 @@ class Importer:
         self._stop_following()
         self.source.close()
         self._target.close()
-        self._pool.join()
+        self._pool.join(JOIN_SECONDS)
 
     # ---------------------------------------------------------------------- helpers
 

@@ -39,10 +39,10 @@ class Pool(Generic[T]):
         for _ in self._threads:
             self._tasks.put(None)
 
-    def join(self) -> None:
-        """After `stop`, wait for the tasks that have begun."""
+    def join(self, seconds: float | None = None) -> None:
+        """After `stop`, wait up to `seconds` for each task that has begun."""
         for thread in self._threads:
-            thread.join()
+            thread.join(seconds)
 
     def _await(self, outcome: SimpleQueue[T | BaseException]) -> T:
         result = outcome.get()
