@@ -65,6 +65,21 @@ def test_a_node_with_waiting_clients_sleeps_and_still_counts_every_tick(nodes, m
         assert 385 <= server.replica.node.core.now - ticks <= 406
 
 
+def test_a_step_of_log_time_is_recorded_at_the_next_tick():
+    cluster = Quiet()
+    replica = cluster.leader.replica
+    cluster.send(cluster.leader, "SET late v EX 3600")  # log time is not stepped while a key has a TTL
+    cluster.wait(100)
+    for server in cluster.servers:
+        server.wall_offset_ms += 60_000
+    cluster.wait(1_000)
+    assert replica.machine.state.ahead_ms < -59_000
+    cluster.send(cluster.followers[0], "DEL late")
+    cluster.ms_until(lambda: replica.node.ahead_ms == 0)
+    index = replica.node.last_index
+    assert cluster.ms_until(lambda: replica.node.last_index > index) < 1.5 * TICK_MS
+
+
 @pytest.mark.parametrize("ms", [130, 377, 1_111])
 def test_timeouts_and_expiry_are_punctual(ms):
     cluster = Quiet()

@@ -138,6 +138,7 @@ class Rest:
         node = self._node
         if node.leader == node.id and (node.ahead_ms or node.core.ahead_ms):
             self._own_entries.move_clock()  # with each heartbeat, the leader has compared the clocks anew
+            self._until_ms = min(self._until_ms, self._own_entries.due_ms(now_ms))
 
     def _pass(self, ticks: int, now_ms: int) -> None:
         self._deadlines.tick(now_ms, False, False)

@@ -108,6 +108,8 @@ class OwnEntries:
             return now_ms if self.pacer.has_jobs else FOREVER
         if self.pacer.has_jobs or self._parts_since or self._machine.state.settings.disks_full:
             return now_ms
+        if self._offset_to_record() is not None:  # `move_clock` has stepped log time
+            return now_ms
         deadline_ms = self._machine.next_deadline_ms
         # Log time may be slewed by a millisecond meanwhile.
         return (
@@ -169,8 +171,7 @@ class OwnEntries:
         entries don't pile up while the quorum is lost (rule S6).
         """
         node, machine = self._node, self._machine
-        ahead_ms = lead_to_record(machine.state.ahead_ms, node.ahead_ms)
-        if ahead_ms != machine.state.ahead_ms and machine.features.log_time_offset and self.idle:
+        if (ahead_ms := self._offset_to_record()) is not None and self.idle:
             self.write([SAY_AHEAD, b"%d" % ahead_ms])
         if node.last_index != machine.applied_index:
             return
@@ -179,3 +180,9 @@ class OwnEntries:
             node.settle_time()
         elif node.stamp_ms >= deadline:
             node.propose_entry(EntryKind.CLOCK, b"")
+
+    def _offset_to_record(self) -> int | None:
+        """Return the offset of log time from the wall clocks, if the one in the log is outdated."""
+        machine = self._machine
+        ahead_ms = lead_to_record(machine.state.ahead_ms, self._node.ahead_ms)
+        return ahead_ms if ahead_ms != machine.state.ahead_ms and machine.features.log_time_offset else None
