@@ -74,7 +74,11 @@ def pytest_make_parametrize_id(val: object) -> str | None:
 
 
 def pytest_collection_finish() -> None:
-    gc.freeze()  # or every full garbage collection would visit ten thousand tests
+    """Keep full garbage collections from visiting ten thousand tests, which takes seconds.
+
+    No test may call `gc.unfreeze`, since that would undo this for the rest of the run.
+    """
+    gc.freeze()
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

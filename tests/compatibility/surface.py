@@ -11,7 +11,6 @@ import ast
 import asyncio
 import contextlib
 import functools
-import gc
 import importlib
 import inspect
 import json
@@ -219,7 +218,6 @@ async def http() -> list[str]:
         members = ",".join(f"{place.id}={place.peer_address}" for place in places)
         spy = mock.patch.object(web.Application, "freeze", autospec=True, side_effect=web.Application.freeze)
         applications = stack.enter_context(spy).call_args_list
-        stack.callback(gc.unfreeze)  # a node freezes what its start has made
         nodes = []
         for place in places:
             given = {"id": place.id, "data_dir": str(home / str(place.id)), "cluster": members}

@@ -77,8 +77,6 @@ def call(rng: random.Random, suffix: bytes) -> list[bytes]:
 @pytest.fixture(autouse=True)
 def _frozen_heap():
     gc.freeze()
-    yield
-    gc.unfreeze()
 
 
 @pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 12)]])

@@ -52,8 +52,6 @@ def peak_of(source: str) -> tuple[object, int]:
 def _frozen_heap():
     """As in a server, a full collection need not visit what was there before."""
     gc.freeze()
-    yield
-    gc.unfreeze()
 
 
 @pytest.mark.extra

@@ -175,7 +175,7 @@ async def test_a_cancelled_read_of_redis_py_stops(scene):
 async def test_a_watched_transaction_that_only_reads_is_a_long_read(scene, way):
     kind = balsadb.redis.asyncio.Redis if way == "library" else redis.asyncio.Redis
     url = f"redis://{scene.proxy if way == 'proxy' else scene.address}/1"
-    async with kind.from_url(url) as client, client.pipeline() as pipeline:
+    async with kind.from_url(url, socket_timeout=20) as client, client.pipeline() as pipeline:
         await client.set("a", 1)
         await pipeline.watch("a")
         pipeline.multi()

@@ -26,7 +26,6 @@ def as_in_a_server():
     owns_process.set()
     yield
     owns_process.clear()
-    gc.unfreeze()
     gc.set_threshold(*thresholds)
 
 
@@ -83,7 +82,6 @@ def test_freezing_long_work_loses_no_garbage(in_script):
         assert alive() is None
     finally:
         gc.enable()
-        gc.unfreeze()
 
 
 @pytest.mark.slow
