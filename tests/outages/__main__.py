@@ -12,8 +12,9 @@ import signal
 import subprocess
 import sys
 import threading
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from outages import table
@@ -24,18 +25,33 @@ from outages.forms import FULL, SHORT, Form
 from outages.programs import NODE_PACKAGES
 
 ALL_COLUMNS = COLUMNS | REDIS_COLUMNS
-STARTING = threading.Lock()
-"""Held by a timed deployment until the end of its short outage, which other starts would prolong."""
 
 
-def run_in_turn(form: Form, columns: list[str], directory: Path) -> list[Cell]:
+class Starts:
+    """Keeps the start of a deployment, which takes all CPUs, out of the outages of the others."""
+
+    def __init__(self, deployments: int) -> None:
+        self._turn = threading.Lock()
+        self._all = threading.Barrier(deployments)
+
+    @contextmanager
+    def turn(self) -> Iterator[None]:
+        """Let one deployment start and run its short outage. Then wait until all others have done so."""
+        try:
+            with self._turn:
+                yield
+        finally:
+            self._all.wait()
+
+
+def run_in_turn(form: Form, columns: list[str], directory: Path, starts: Starts) -> list[Cell]:
     """Run columns on one deployment."""
     directory /= "+".join(columns)
     shutil.rmtree(directory, ignore_errors=True)
     cells = []
     with ExitStack() as stack, ExitStack() as start:
         if form.timeout is None:
-            start.enter_context(STARTING)
+            start.enter_context(starts.turn())
         deployment = Deployment(stack, form, columns, directory)
         calls = stack.enter_context((directory / "calls.log").open("w", buffering=1))
         for column in columns:
@@ -51,11 +67,14 @@ def run(form: Form, columns: list[str], directory: Path) -> list[Cell]:
     """Run columns side by side. A failover whose pause is judged runs first, and alone."""
     cells = []
     if form.timeout is None and "failover" in columns:
-        cells = run_in_turn(form, ["failover"], directory)
+        cells = run_in_turn(form, ["failover"], directory, Starts(1))
         columns = [column for column in columns if column != "failover"]
+    if not columns:
+        return cells
+    shares = [columns[number :: form.clusters] for number in range(min(form.clusters, len(columns)))]
+    starts = Starts(len(shares))
     with ThreadPoolExecutor(form.clusters) as pool:
-        shares = [columns[number :: form.clusters] for number in range(form.clusters)]
-        runs = [pool.submit(run_in_turn, form, share, directory) for share in shares if share]
+        runs = [pool.submit(run_in_turn, form, share, directory, starts) for share in shares]
     return cells + [cell for one in runs for cell in one.result()]
 
 
