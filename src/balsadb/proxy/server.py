@@ -25,6 +25,7 @@ from balsadb.errors import ClientError, UsageError
 from balsadb.proxy.client import Clients, ProxyClient
 from balsadb.proxy.forks import ClientProcess, Forks
 from balsadb.proxy.probe import PROBE_SECONDS, probe
+from balsadb.proxy.resets import ResetWatch
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.server import sockets
 from balsadb.server.runtime import descriptors
@@ -276,6 +277,8 @@ class ClientSocket(asyncio.Protocol):
         self._unsent = 0
         self._read_at = 0.0
         """The last sweep at which the client had read something, or had no need to."""
+        self._reset: ResetWatch | None = None
+        """Set if the client has left just after a late reply."""
 
     @property
     def memory_bytes(self) -> int:
@@ -321,16 +324,27 @@ class ClientSocket(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """Keep the socket open for the remaining replies."""
+        self._watch_for_reset()
         self.client.end()
-        return not self.client.is_closed
+        return self._reset is not None or not self.client.is_closed
 
     def connection_lost(self, error: Exception | None) -> None:
         """Let the commands that were received run to their end."""
         self._is_lost = True
+        self._watch_for_reset()
+        if self._reset is not None:
+            self._reset.note_lost(error)
         self._congest(False)
         if self.client.is_closed:
             self.close()
         self.client.end(is_gone=True)
+
+    def _watch_for_reset(self) -> None:
+        remote = self.client.connection.remote
+        now = self._proxy.loop.time()
+        if remote is not None and remote.may_have_timed_out(now):
+            self._reset = ResetWatch(self._transport)
+            remote.expect_resend_if(self._reset.is_reset, now)
 
     def pause_writing(self) -> None:
         """Stop running the commands of a client that does not read."""
@@ -367,6 +381,9 @@ class ClientSocket(asyncio.Protocol):
             return
         remote = self.client.connection.remote
         loop = self._proxy.loop
+        if self._reset is not None:
+            loop.call_later(CLOSING_SECONDS, self._reset.close)
+            return
         if remote is None or remote.has_left or loop.time() >= remote.answered_at + CLOSING_SECONDS:
             self._transport.close()
             return

@@ -92,6 +92,8 @@ class RemoteClient:
         """Input before this time may be the rest of a pipeline; 0 if the last input has ended one."""
         self.answered: deque[int] = deque(maxlen=ANSWERED_MAX)
         """The fingerprints of the finished writes of an unfinished pipeline, which a resend repeats too."""
+        self._late: list[int] | None = None
+        """Those of the last pipeline, if its last reply was so late that the client may have timed out."""
         self.resends = outage.resends
         self._returns_until = outage.worker_failed_at + RETURN_SECONDS
         self.departure: Departure | None = None
@@ -144,6 +146,7 @@ class RemoteClient:
     def note_input(self, now: float, size: int, is_cut: bool) -> None:
         """Record that the client has sent something. With `is_cut` it ends inside a command."""
         self.sent_at = now
+        self._late = None
         self.is_returning = now < self._returns_until
         if not (self._continues_until or is_cut or size >= PART_BYTES_MIN):
             return
@@ -173,10 +176,10 @@ class RemoteClient:
         self.is_behind_write = has_more and (
             self.is_behind_write or any(_may_have_changed(one) for one in calls)
         )
+        if now >= self.sent_at + WAITED_SECONDS and not (has_more or self.has_left):
+            self._late = [*self.answered, *self._writes_of(calls)]
         if has_more or self._continues_until:
-            for one in calls:
-                if _is_guarded(one.command) and may_have_written(one):
-                    self.answered.append(self._fingerprint(one.command))
+            self.answered.extend(self._writes_of(calls))
         elif self.answered and not (call.wait and call.error):
             self.answered.clear()
         if not self.has_left:
@@ -185,6 +188,13 @@ class RemoteClient:
         is_late = now > self._served_by
         self._served_by = inf
         return not (has_failed(call) or is_resent or is_late)
+
+    def _writes_of(self, calls: list[Call]) -> list[int]:
+        return [
+            self._fingerprint(one.command)
+            for one in calls
+            if _is_guarded(one.command) and may_have_written(one)
+        ]
 
     def _note_failed(self, call: Call, now: float) -> None:
         """Choose the error of a call that got no reply. Workers exit at any but a connection error."""
@@ -270,6 +280,17 @@ class RemoteClient:
         departure = self.departure = self.departure or self.resends.depart(now)
         while self.answered:
             self.resends.abandon(departure, self.answered.popleft(), None, now)
+
+    def may_have_timed_out(self, now: float) -> bool:
+        """Tell whether a client that leaves now may have timed out just as the reply to a write arrived."""
+        return bool(self._late) and now < self.answered_at + BACKOFF_SECONDS
+
+    def expect_resend_if(self, is_unread: Callable[[], bool], now: float) -> None:
+        """Note that such a client has left. It sends its pipeline again if it has not read that reply."""
+        departure = self.resends.depart(now, is_unread)
+        for fingerprint in self._late or ():
+            self.resends.abandon(departure, fingerprint, None, now)
+        self._late = None
 
     def limit_attempts(self, call: Call, now: float) -> None:
         """Limit the attempts of a new call that blocks, or whose client has left or is returning."""

@@ -7,6 +7,7 @@ identical write. So it runs neither, and answers that the outcome is unknown, wh
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from typing import Final
 
 from balsadb.client.core.call import Call
@@ -33,10 +34,16 @@ class _Period:
 class Departure:
     """One client that has given up."""
 
-    def __init__(self, period: _Period) -> None:
+    def __init__(self, period: _Period, is_confirmed: Callable[[], bool] | None) -> None:
         self.period = period
+        self._is_confirmed = is_confirmed
+        """If the client may have read its replies instead, this tells whether it has not."""
         self.is_resent = False
         """True once its resend has begun, which runs the rest of its pipeline."""
+
+    def may_resend(self, now: float) -> bool:
+        """Tell whether a write that arrives now may be this client's."""
+        return now <= self.period.ends_at and (self._is_confirmed is None or self._is_confirmed())
 
 
 class _Abandoned:
@@ -64,11 +71,11 @@ class Resends:
         self._pending: list[_Abandoned] = []
         self._periods: deque[_Period] = deque(maxlen=int(KEPT_SECONDS / BACKOFF_SECONDS) + 1)
 
-    def depart(self, now: float) -> Departure:
-        """Record that a client has given up."""
+    def depart(self, now: float, is_confirmed: Callable[[], bool] | None = None) -> Departure:
+        """Record that a client has given up, or may have."""
         if not self._periods or now > self._periods[-1].ends_at:
             self._periods.append(_Period(now + BACKOFF_SECONDS))
-        return Departure(self._periods[-1])
+        return Departure(self._periods[-1], is_confirmed)
 
     def abandon(self, departure: Departure, fingerprint: int, call: Call | None, now: float) -> None:
         """Record a write whose client has left; `call` is None if it has run."""
@@ -106,9 +113,10 @@ class Resends:
         while fingerprint in self.writes:
             write = self.writes[fingerprint][0]
             self._forget(write)
-            if now > write.departure.period.ends_at:
+            departure = write.departure
+            if not departure.may_resend(now):
                 continue
-            write.departure.is_resent = True
+            departure.is_resent = True
             if write.may_run:
                 return True
         return False

@@ -1,0 +1,117 @@
+"""Clients that time out just as the reply to a write arrives, and send it again."""
+
+import socket
+import tempfile
+import time
+
+import pytest
+import redis
+
+from balsadb.client.failover.resends import WAITED_SECONDS
+from local_proxy import local_proxy
+from proxy.wire import Wire, eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
+
+PIPELINES = {
+    "write": ["INCR n"],
+    "pipeline": ["INCR n", "SCAN 0", "GET n"],
+    "transaction": ["MULTI", "INCR n", "EXEC"],
+}
+
+
+@pytest.fixture(scope="module", params=["TCP", "Unix socket"])
+def address(request, cluster, shared_proxy):
+    if request.param == "TCP":
+        yield shared_proxy.port
+        return
+    with tempfile.TemporaryDirectory() as directory:
+        path = f"{directory}/socket"
+        with local_proxy(cluster.servers, "--listen", path):
+            yield path
+
+
+@pytest.fixture
+def node(node_port):
+    """A connection to the node, whose writes are paused."""
+    with Wire(node_port) as wire:
+        wire.ask("CLIENT PAUSE 600000 WRITE")
+        yield wire
+        wire.ask("CLIENT UNPAUSE")
+
+
+def answer_late(node, address):
+    """Let the node run the write that it holds back."""
+    with Wire(address) as other:
+        other.ask("PING")  # the proxy has then read the earlier write
+    time.sleep(WAITED_SECONDS)
+    node.ask("CLIENT UNPAUSE")
+
+
+@pytest.mark.parametrize("shuts_down", [False, True])
+@pytest.mark.parametrize("pipeline", ["write", "transaction"])
+def test_a_write_whose_late_reply_was_not_read_does_not_run_again(address, node, pipeline, shuts_down):
+    commands = PIPELINES[pipeline]
+    with Wire(address) as first:
+        first.send(*commands)
+        answer_late(node, address)
+        eventually(lambda: b":1\r\n" in first.socket.recv(100, socket.MSG_PEEK))
+        if shuts_down:
+            first.socket.shutdown(socket.SHUT_RDWR)
+            time.sleep(0.05)  # the proxy sees the end of the input before the reset
+    with Wire(address) as second:
+        assert second.ask_all(*commands)[-1].startswith(b"-UNKNOWN")
+        assert node.ask("GET n") == b"$1\r\n1\r\n"
+        assert second.ask_all(*commands)[-1].endswith(b":2\r\n")
+
+
+@pytest.mark.parametrize("pipeline", PIPELINES)
+def test_a_client_that_has_read_its_late_reply_stops_no_write(address, node, pipeline):
+    commands = PIPELINES[pipeline]
+    with Wire(address) as first:
+        first.send(*commands)
+        answer_late(node, address)
+        assert all(first.read() for _ in commands)
+        first.socket.shutdown(socket.SHUT_RDWR)
+    with Wire(address) as second:
+        second.ask_all(*commands)
+    assert node.ask("GET n") == b"$1\r\n2\r\n"
+
+
+def test_a_client_that_half_closes_after_a_late_reply_is_closed(address, node):
+    with Wire(address) as client:
+        client.send("INCR n")
+        answer_late(node, address)
+        assert client.read() == b":1\r\n"
+        client.socket.shutdown(socket.SHUT_WR)
+        assert client.read() == b""
+
+
+@pytest.mark.parametrize("pipeline", PIPELINES)
+def test_redis_py_does_not_repeat_a_write_if_it_is_slow_to_disconnect(proxy, node, monkeypatch, pipeline):
+    """On a busy machine, the reply can arrive between the timeout and the disconnect."""
+    commands = PIPELINES[pipeline]
+    disconnect = redis.Connection.disconnect
+
+    def disconnect_late(connection, *arguments, **options):
+        if connection.socket_timeout == 0.5:
+            connection.socket_timeout = 60
+            connection._sock.settimeout(60)
+            answer_late(node, proxy.port)
+            eventually(lambda: connection._sock.recv(100, socket.MSG_PEEK).endswith(b"1\r\n"))
+        disconnect(connection, *arguments, **options)
+
+    retry = redis.retry.Retry(redis.backoff.NoBackoff(), 1)
+    options = {"socket_timeout": 60, "retry": retry, "retry_on_error": [redis.TimeoutError]}
+    with redis.Redis("127.0.0.1", proxy.port, **options) as client:
+        client.ping()
+        [connection] = client.connection_pool._available_connections
+        connection.socket_timeout = 0.5
+        connection._sock.settimeout(0.5)
+        monkeypatch.setattr(redis.Connection, "disconnect", disconnect_late)
+        batch = client.pipeline(transaction=pipeline == "transaction")
+        for command in [one for one in commands if " " in one]:
+            batch.execute_command(*command.split())
+        with pytest.raises(redis.ResponseError, match="UNKNOWN"):
+            batch.execute()
+    assert node.ask("GET n") == b"$1\r\n1\r\n"
