@@ -145,15 +145,17 @@ class Column(NamedTuple):
     outages: tuple[Callable[..., AbstractContextManager[None]], ...]
     only_delays: bool = True
     """Whether a call must succeed if the outage is shorter than its timeout."""
+    restarts_all: bool = False
+    """Whether it ends with nodes that accept connections before they can run commands."""
 
 
 COLUMNS = {
     "failover": Column("failover", (killed_leader, frozen_leader)),
     "majority": Column("majority lost", (lost_majority,)),
     "frozen": Column("all frozen", (all_frozen,)),
-    "killed": Column("all killed", (all_killed,)),
+    "killed": Column("all killed", (all_killed,), restarts_all=True),
     "full": Column("disks full", (full_disks,), only_delays=False),
-    "restore": Column("restore", (restore,), only_delays=False),
+    "restore": Column("restore", (restore,), only_delays=False, restarts_all=True),
 }
 REDIS_COLUMNS = {
     "redis-frozen": Column("Redis frozen", (frozen_redis,)),

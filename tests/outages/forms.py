@@ -36,6 +36,8 @@ class Form(NamedTuple):
             return Demands(FAILOVER_PAUSE_MAX, may_fail=False)
         is_pause = COLUMNS[column].only_delays and outage_seconds + SLACK_SECONDS < row.timeout
         seconds = row.attempts * row.timeout + (row.attempts - 1) * BACKOFF_SECONDS
+        if COLUMNS[column].restarts_all:
+            seconds += row.set_up
         return Demands(seconds + SLACK_SECONDS, may_fail=not is_pause)
 
 

@@ -44,6 +44,8 @@ class Row(NamedTuple):
     timeout: float
     """With default settings, the seconds after which an attempt fails."""
     attempts: int = 1
+    set_up: float = 0.0
+    """The seconds for which a new connection may wait, before the timeout of the command begins."""
     steps: tuple[str, ...] = ()
     """The tasks that a call causes. Without any, it writes a key."""
     is_held: bool = False
@@ -106,11 +108,13 @@ ROWS = MAIN_ROWS | {
     "proxy-celery-threads": Held("proxy: Celery, busy worker, threads", PROXY_THREADS, celery_chain, 30),
     "proxy-rq-busy": Held("proxy: RQ, busy worker", PROXY_BUSY_RQ, rq_jobs, 5),
     "proxy-node-redis": Row("proxy: node-redis", PROXY, partial(node_client, library="redis"), 30),
-    "proxy-redis-once": Row("proxy: redis-py, no resend", PROXY, partial(redis_py, retry=NO_RETRY), 5),
+    "proxy-redis-once": Row(
+        "proxy: redis-py, no resend", PROXY, partial(redis_py, retry=NO_RETRY), 5, set_up=5
+    ),
     "proxy-celery-once": Chain(
         "proxy: Celery, no resend", PROXY_CELERY, partial(celery_chain, task_publish_retry=False), 30
     ),
-    "proxy-rq-once": Job("proxy: RQ, no resend", PROXY_RQ, partial(rq_job, retry=NO_RETRY), 5),
+    "proxy-rq-once": Job("proxy: RQ, no resend", PROXY_RQ, partial(rq_job, retry=NO_RETRY), 5, set_up=5),
     "proxy-ioredis-once": Row(
         "proxy: ioredis, no resend", PROXY, partial(ioredis, maxRetriesPerRequest=0), 30
     ),
