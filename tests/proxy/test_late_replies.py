@@ -1,13 +1,17 @@
-"""Clients that time out just as the reply to a write arrives, and send it again."""
+"""Clients that resend a write, although the proxy has not seen them give up on it."""
 
+import signal
 import socket
+import struct
 import tempfile
+import threading
 import time
 
 import pytest
 import redis
 
 from balsadb.client.failover.resends import WAITED_SECONDS
+from balsadb.proxy.server import FAILOVER_SECONDS
 from local_proxy import local_proxy
 from proxy.wire import Wire, eventually
 
@@ -40,11 +44,11 @@ def node(node_port):
         wire.ask("CLIENT UNPAUSE")
 
 
-def answer_late(node, address):
+def answer_late(node, address, seconds=WAITED_SECONDS):
     """Let the node run the write that it holds back."""
     with Wire(address) as other:
         other.ask("PING")  # the proxy has then read the earlier write
-    time.sleep(WAITED_SECONDS)
+    time.sleep(seconds)
     node.ask("CLIENT UNPAUSE")
 
 
@@ -54,7 +58,7 @@ def test_a_write_whose_late_reply_was_not_read_does_not_run_again(address, node,
     commands = PIPELINES[pipeline]
     with Wire(address) as first:
         first.send(*commands)
-        answer_late(node, address)
+        answer_late(node, address, WAITED_SECONDS if shuts_down else FAILOVER_SECONDS)
         eventually(lambda: b":1\r\n" in first.socket.recv(100, socket.MSG_PEEK))
         if shuts_down:
             first.socket.shutdown(socket.SHUT_RDWR)
@@ -76,6 +80,19 @@ def test_a_client_that_has_read_its_late_reply_stops_no_write(address, node, pip
     with Wire(address) as second:
         second.ask_all(*commands)
     assert node.ask("GET n") == b"$1\r\n2\r\n"
+
+
+def test_a_client_that_always_closes_with_a_reset_stops_no_write_in_a_failover(proxy, node):
+    with Wire(proxy.port) as first:
+        first.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        began = time.monotonic()
+        first.send("INCR n")
+        answer_late(node, proxy.port)
+        assert first.read() == b":1\r\n"
+        if time.monotonic() >= began + FAILOVER_SECONDS:
+            pytest.skip("this machine is too busy for a reply within the time of a failover")
+    with Wire(proxy.port) as second:
+        assert second.ask("INCR n") == b":2\r\n"
 
 
 def test_a_client_that_half_closes_after_a_late_reply_is_closed(address, node):
@@ -115,3 +132,16 @@ def test_redis_py_does_not_repeat_a_write_if_it_is_slow_to_disconnect(proxy, nod
         with pytest.raises(redis.ResponseError, match="UNKNOWN"):
             batch.execute()
     assert node.ask("GET n") == b"$1\r\n1\r\n"
+
+
+def test_a_write_that_timed_out_in_a_stalled_proxy_does_not_run_again(proxy, node):
+    node.ask("CLIENT UNPAUSE")
+    retry = redis.retry.Retry(redis.backoff.NoBackoff(), 60)
+    options = {"socket_timeout": 1, "retry": retry, "retry_on_error": [redis.TimeoutError]}
+    with redis.Redis("127.0.0.1", proxy.port, client_name="stalled", **options) as client:
+        client.set("n", 0)
+        proxy.process.send_signal(signal.SIGSTOP)
+        threading.Timer(1.5, proxy.process.send_signal, [signal.SIGCONT]).start()
+        with pytest.raises(redis.ResponseError, match="UNKNOWN"):
+            client.incr("n")
+    eventually(lambda: node.ask("GET n") == b"$1\r\n1\r\n")

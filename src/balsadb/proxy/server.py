@@ -51,6 +51,8 @@ SWEEP_SECONDS: Final = 0.5
 STOP_SWEEP_SECONDS: Final = 0.05
 CLOSING_SECONDS: Final = 1.0
 """A socket stays half-open for this long after its last reply, unless the client closes it."""
+FAILOVER_SECONDS: Final = 2.0
+"""Jedis ends every TCP connection with a reset. So a reset alone shows a timeout only after a longer wait."""
 FINISH_SECONDS: Final = 1.0
 """How long a stopping proxy takes further input from busy clients."""
 STOP_SECONDS: Final = 4.0
@@ -213,6 +215,7 @@ class Proxy:
 
     def _sweep_clients(self) -> None:
         now = self.loop.time()
+        self.upstreams.outage.note_awake(now, SWEEP_SECONDS)
         for connection in list(self.connections):
             connection.client.sweep(now)
 
@@ -331,7 +334,8 @@ class ClientSocket(asyncio.Protocol):
     def connection_lost(self, error: Exception | None) -> None:
         """Let the commands that were received run to their end."""
         self._is_lost = True
-        self._watch_for_reset()
+        may_be_normal = isinstance(error, ConnectionResetError) and self._proxy.config.socket_path is None
+        self._watch_for_reset(FAILOVER_SECONDS if may_be_normal else 0.0)
         if self._reset is not None:
             self._reset.note_lost(error)
         self._congest(False)
@@ -339,10 +343,10 @@ class ClientSocket(asyncio.Protocol):
             self.close()
         self.client.end(is_gone=True)
 
-    def _watch_for_reset(self) -> None:
+    def _watch_for_reset(self, timeout_min: float = 0.0) -> None:
         remote = self.client.connection.remote
         now = self._proxy.loop.time()
-        if remote is not None and remote.may_have_timed_out(now):
+        if remote is not None and remote.may_have_timed_out(now, timeout_min):
             self._reset = ResetWatch(self._transport)
             remote.expect_resend_if(self._reset.is_reset, now)
 

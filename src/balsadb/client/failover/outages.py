@@ -54,6 +54,16 @@ class Outage:
         self.set_up_failed_at: dict[int, float] = {}
         """By database, since each may be in another shard."""
         self.worker_failed_at = -inf
+        self.awake_from = -inf
+        self.awake_until = inf
+        """Input that is read outside this time may have waited for the proxy itself."""
+
+    def note_awake(self, now: float, interval: float) -> None:
+        """Record that the proxy runs. Unless it stalls, it does so again within `interval`."""
+        if now > self.awake_until:
+            self.awake_from = now + WAITED_SECONDS
+            self.resends.note_wait(self.awake_until - WAITED_SECONDS - interval, now)
+        self.awake_until = now + interval + WAITED_SECONDS
 
     def note_set_up(self, database: int, is_failure: bool, now: float) -> None:
         """Record how a command that sets a connection up has ended."""
@@ -176,7 +186,7 @@ class RemoteClient:
         self.is_behind_write = has_more and (
             self.is_behind_write or any(_may_have_changed(one) for one in calls)
         )
-        if now >= self.sent_at + WAITED_SECONDS and not (has_more or self.has_left):
+        if not (has_more or self.has_left) and self._has_waited(now):
             self._late = [*self.answered, *self._writes_of(calls)]
         if has_more or self._continues_until:
             self.answered.extend(self._writes_of(calls))
@@ -188,6 +198,12 @@ class RemoteClient:
         is_late = now > self._served_by
         self._served_by = inf
         return not (has_failed(call) or is_resent or is_late)
+
+    def _has_waited(self, now: float) -> bool:
+        """Tell whether the client may have timed out since its last input."""
+        outage = self._outage
+        sent_at = self.sent_at
+        return now >= sent_at + WAITED_SECONDS or not outage.awake_from <= sent_at <= outage.awake_until
 
     def _writes_of(self, calls: list[Call]) -> list[int]:
         return [
@@ -238,7 +254,7 @@ class RemoteClient:
             return False
         first = calls[0]
         is_unserved = _is_unserved(first) or _is_overdue(first, now)
-        if now >= self.sent_at + WAITED_SECONDS:
+        if self._has_waited(now):
             if is_unserved or first.wait is None:
                 self.resends.note_wait(self.sent_at, now)
             self.expect_resend(now)
@@ -281,9 +297,11 @@ class RemoteClient:
         while self.answered:
             self.resends.abandon(departure, self.answered.popleft(), None, now)
 
-    def may_have_timed_out(self, now: float) -> bool:
+    def may_have_timed_out(self, now: float, timeout_min: float) -> bool:
         """Tell whether a client that leaves now may have timed out just as the reply to a write arrived."""
-        return bool(self._late) and now < self.answered_at + BACKOFF_SECONDS
+        if not self._late or self.answered_at < self.sent_at + timeout_min:
+            return False
+        return now < self.answered_at + BACKOFF_SECONDS
 
     def expect_resend_if(self, is_unread: Callable[[], bool], now: float) -> None:
         """Note that such a client has left. It sends its pipeline again if it has not read that reply."""
