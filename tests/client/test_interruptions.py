@@ -62,6 +62,9 @@ def test_calls_in_the_middle_of_a_call():
 
 def interrupt_one_of_two_calls(clerk, step, is_first):
     """The thread of the first call does the I/O, while that of the second sleeps."""
+    clerk._primaries._by_is_main[False] = (
+        clerk._sockets
+    )  # as for a renewal that can't open its own connection
     begun = SimpleQueue()
     returned = SimpleQueue()
     selector = clerk._sockets._poller.selector
@@ -105,6 +108,30 @@ def test_an_exception_in_one_thread_leaves_no_other_one_waiting(is_first):
 
 
 @pytest.mark.slow
+def test_an_exception_in_the_main_thread_fails_no_call_of_another():
+    def count(clerk, stop):
+        replies = []
+        while not stop.is_set():
+            replies.append(clerk.increment("n"))
+        return replies
+
+    stop = threading.Event()
+    with ScriptedServer() as server, BlockingClerk(server.server) as clerk, ThreadPoolExecutor(1) as pool:
+        other = pool.submit(count, clerk, stop)
+        try:
+            for step in itertools.count(1):
+                clerk.put("k", "v")
+                if not interrupt(step, partial(clerk.get, "k")):
+                    break
+        finally:
+            stop.set()
+        replies = other.result()
+    assert step > 10
+    assert replies
+    assert replies == list(range(1, len(replies) + 1))
+
+
+@pytest.mark.slow
 def test_an_interrupted_close_can_be_repeated_and_ends_the_calls_of_other_threads():
     def read(clerk, errors):
         try:
@@ -118,7 +145,7 @@ def test_an_interrupted_close_can_be_repeated_and_ends_the_calls_of_other_thread
             clerk.put("k", "v")
             errors = SimpleQueue()
             threading.Thread(target=read, args=(clerk, errors), daemon=True).start()
-            while not clerk._sockets._worker:
+            while not any(sockets._worker for sockets in clerk._primaries.all()):
                 time.sleep(0.001)
             was_interrupted = interrupt(step, clerk.close)
             clerk.close()

@@ -1,6 +1,6 @@
 """`BlockingClerk`: the frontend of the client for programs without asyncio.
 
-Its I/O goes through one `Sockets` object per process, which all threads share.
+Its I/O goes through `Sockets` objects, which belong to one process and which threads share.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from balsadb.client.protocol.operations import Operation, as_it_is
 from balsadb.client.protocol.stream_ends import ask_for_ends, from_ends
 from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.threads import BlockingSteps
+from balsadb.client.transport.primaries import Primaries
 from balsadb.client.transport.sockets import Sockets
 from balsadb.errors import ClientError, CommandError, NotApplied, ReplyLost
 
@@ -83,7 +84,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
 
     def _begin(self) -> None:
         self._is_closed = False
-        self._sockets = self._make_sockets()
+        self._primaries = Primaries(self._make_sockets())
         self._others: list[Sockets] = []
         """Secondary clients for blocking commands and renewals, each with its own connection and session."""
         self._idle: list[Sockets] = []
@@ -94,28 +95,23 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     @property
     def retries(self) -> int:
         """The number of retries so far."""
-        return self._core.status.retries + sum(other.core.status.retries for other in self._others)
+        return sum(sockets.core.status.retries for sockets in self._primaries.all() + self._others)
 
     @property
     def moves(self) -> int:
         """The number of times that the Clerk has switched to another connection."""
-        return self._core.status.moves + sum(other.core.status.moves for other in self._others)
+        return sum(sockets.core.status.moves for sockets in self._primaries.all() + self._others)
 
     @property
     def _core(self) -> Router:
-        return self._own_sockets().core
+        return self._sockets.core
 
     def _make_sockets(self) -> Sockets:
         return Sockets(self._make_core(), self._tls)
 
-    def _own_sockets(self) -> Sockets:
-        """Return this process's `Sockets`, creating new ones after a fork."""
-        sockets = self._sockets
-        # Comparing pids also catches forks that bypass Python's fork hooks, as in uWSGI.
-        if sockets.process != os.getpid():
-            sockets._let_go()
-            sockets = self._sockets = sockets.successor.setdefault(None, self._make_sockets())
-        return sockets
+    @property
+    def _sockets(self) -> Sockets:
+        return self._primaries.own(self._make_sockets)
 
     # ------------------------------------------------------------------ operations
 
@@ -195,7 +191,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     def close(self) -> None:
         """Fail the pending calls, and close the session and the connections. Safe to call twice."""
         self._is_closed = True
-        for sockets in self._own_sockets(), *self._others:
+        for sockets in dict.fromkeys([self._sockets, *self._primaries.all(), *self._others]):
             if sockets.process == os.getpid():
                 sockets.close()
 
@@ -271,23 +267,24 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     def _renew(self, operation: Operation[Any]) -> list[Call]:
         """Renew a lease on a secondary client, where no long read can delay it.
 
-        The main client serves instead if no further connection can be opened, as at `maxclients`.
+        A primary client serves instead if no further connection can be opened, as at `maxclients`.
         """
         self._check_open()
         seconds = self._time_for(operation)
         deadline = time.monotonic() + seconds
-        main = self._own_sockets()
+        primary = self._sockets
         sockets = self._renewer
         if sockets is None or sockets.process != os.getpid():
             sockets = self._take_idle()
             self._renewer = sockets
-        if main.is_entered or sockets.is_entered:
+        if primary.is_entered or sockets.is_entered:
             return self._call([operation], seconds)
         if sockets.core.status.server is None:
             connecting = min(seconds / 2, self._options.connect_timeout)
             sockets.call([CONNECT], time.monotonic() + connecting)
-            if sockets.core.status.server is None and not main.has_long_read:
-                sockets = main
+            if sockets.core.status.server is None:
+                primary = self._primaries.connected() or primary
+                sockets = sockets if primary.has_long_read or primary.is_entered else primary
         return sockets.call([operation.command], deadline)
 
     def _take_idle(self) -> Sockets:
@@ -317,10 +314,10 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
 
     def _call(self, parts: list[Operation[Any]], seconds: float) -> list[Call]:
         """Run operations, and return their finished calls."""
+        sockets = self._sockets  # first, so that a `close` in another thread can't miss new ones
         self._check_open()
         commands = [part.command for part in parts]
         deadline = time.monotonic() + seconds + sum([one.seconds for one in commands])
-        sockets = self._own_sockets()
         if not sockets.is_entered:
             return sockets.call(commands, deadline)
         # A signal handler or `__del__` has interrupted a call in this thread. That call can't continue until

@@ -1,4 +1,4 @@
-"""The socket I/O of `BlockingClerk`, shared by all threads of a process.
+"""The socket I/O of `BlockingClerk`, which threads share.
 
 This module decides which thread uses the `Router` and its `Poller`. One of the threads that await a
 reply acts as the worker and does the I/O for all; the others sleep until their reply is in or they become the
