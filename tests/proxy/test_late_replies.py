@@ -24,10 +24,17 @@ PIPELINES = {
 }
 
 
+@pytest.fixture(scope="module")
+def proxy(cluster):
+    """Not the shared one, where these tests' departures would affect other tests."""
+    with local_proxy(cluster.servers) as proxy:
+        yield proxy
+
+
 @pytest.fixture(scope="module", params=["TCP", "Unix socket"])
-def address(request, cluster, shared_proxy):
+def address(request, cluster, proxy):
     if request.param == "TCP":
-        yield shared_proxy.port
+        yield proxy.port
         return
     with tempfile.TemporaryDirectory() as directory:
         path = f"{directory}/socket"

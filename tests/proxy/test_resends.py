@@ -22,3 +22,14 @@ def test_a_later_departure_revives_no_older_write():
     assert not resends.is_resend(1, 35.1)
     resends.sweep(36.0 + KEPT_SECONDS)
     assert not resends.writes
+
+
+def test_a_client_that_has_read_its_reply_leaves_nothing_to_expect():
+    resends = Resends()
+    resends.abandon(resends.depart(0.0, lambda: False), 1, None, 0.0)
+    resends.abandon(resends.depart(0.0, lambda: False), 2, None, 0.0)
+    resends.abandon(resends.depart(0.0, lambda: True), 2, None, 0.0)
+    assert not resends.expects(1, 0.1)
+    assert resends.expects(2, 0.1)
+    assert resends.is_resend(2, 0.1)
+    assert not resends.writes

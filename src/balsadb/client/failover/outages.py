@@ -119,12 +119,12 @@ class RemoteClient:
         """Tell whether the client's commands wait for the end of an outage."""
         return self.signs.patience > 0
 
-    def may_share(self, command: Command) -> bool:
+    def may_share(self, command: Command, now: float) -> bool:
         """Tell whether its command may go to a shared connection.
 
         A worker that reconnects needs a definite error. Its own connection has no session, so sends no write.
         """
-        if self.resends.writes and self.resends.expects(self._fingerprint(command)):
+        if self.resends.writes and self.resends.expects(self._fingerprint(command), now):
             return False
         return not (self.has_left or self.is_returning or self.signs.patience)
 

@@ -92,9 +92,9 @@ class Resends:
         """Record the command at which a client has left. Sent again, it shows that the resend has begun."""
         self.abandon(departure, ~fingerprint, None, now)
 
-    def expects(self, fingerprint: int) -> bool:
+    def expects(self, fingerprint: int, now: float) -> bool:
         """Tell whether a command may be part of a resend."""
-        return fingerprint in self.writes or ~fingerprint in self.writes
+        return self._oldest(fingerprint, now) is not None or self._oldest(~fingerprint, now) is not None
 
     def note_sent(self, fingerprint: int, now: float) -> None:
         """Record any command. It may be the resend of each client that has left at the same one."""
@@ -110,16 +110,21 @@ class Resends:
 
     def is_resend(self, fingerprint: int, now: float) -> bool:
         """Tell whether a write must not be sent, because its first copy may have run, or may yet."""
-        while fingerprint in self.writes:
-            write = self.writes[fingerprint][0]
+        while (write := self._oldest(fingerprint, now)) is not None:
             self._forget(write)
-            departure = write.departure
-            if not departure.may_resend(now):
-                continue
-            departure.is_resent = True
+            write.departure.is_resent = True
             if write.may_run:
                 return True
         return False
+
+    def _oldest(self, fingerprint: int, now: float) -> _Abandoned | None:
+        """Return the oldest such write whose client may still resend it, and forget those before it."""
+        while fingerprint in self.writes:
+            write = self.writes[fingerprint][0]
+            if write.departure.may_resend(now):
+                return write
+            self._forget(write)
+        return None
 
     def sweep(self, now: float) -> None:
         """Free finished calls, and forget old writes."""

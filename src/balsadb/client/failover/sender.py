@@ -113,7 +113,7 @@ class Sender:
         """Send a command on a shared connection, if the client can't tell that from its own."""
         if self._sharing is None or self._identity is None or command.size > SHARED_BYTES_MAX:
             return None
-        if self.remote is not None and not self.remote.may_share(command):
+        if self.remote is not None and not self.remote.may_share(command, self.now):
             return None
         return self._sharing.share(self._identity, command, self._owner, self.core)
 
