@@ -122,10 +122,11 @@ test-all:
 		test-native-alone test-native-long test-oldest-libraries test-newest-python test-same-results test-levels \
 		test-without-linux 'outages PAGE=' test-last-release test-properties test-searches sim sim-kinds
 
-# `make test` with Linux's own files and calls hidden, as a stand-in for macOS.
+# `make test` with Linux's own files and calls hidden, as a stand-in for macOS. The pytest plugin that comes
+# with the extra `bench` can't be imported without them.
 test-without-linux: $(TEST)
 	PYTHONPATH="$(CURDIR)/tests/without_linux$${PYTHONPATH:+:$$PYTHONPATH}" \
-		$(BIN)/python $(QUICKLY) -m '$(USUAL)' -o cache_dir=$(VENV)/.test-without-linux
+		$(BIN)/python $(QUICKLY) -m '$(USUAL)' -o cache_dir=$(VENV)/.test-without-linux -p no:langsmith_plugin
 
 # The Hypothesis tests with 100 examples each instead of 20.
 test-properties: $(TOOLS)
