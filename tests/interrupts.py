@@ -12,9 +12,12 @@ class Interrupted(BaseException):
 def interrupt(step, work, exception=Interrupted):
     """Interrupt `work` at its n-th start of a function or return from C; tell whether it came that far."""
     left = step
+    is_done = False
 
     def profile(frame, event, _):
         nonlocal left
+        if is_done:  # removing this function may run an audit hook
+            return
         if event == "call":
             left -= not frame.f_code.co_flags & inspect.CO_GENERATOR  # closing one ignores exceptions
         elif event == "c_return":
@@ -26,6 +29,7 @@ def interrupt(step, work, exception=Interrupted):
     try:
         sys.setprofile(profile)
         work()
+        is_done = True
     except exception:
         return True
     finally:
