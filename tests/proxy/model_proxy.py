@@ -117,7 +117,7 @@ class Driver:
 
 
 class ModelProxy:
-    def __init__(self, for_workers=False):
+    def __init__(self, for_workers=False, timeout=TIMEOUT):
         self.node = Node()
         self.lost_pops = []
         self._now = 1.0
@@ -126,7 +126,7 @@ class ModelProxy:
         self.clients = Clients(
             Upstreams(
                 [("node", 1)],
-                TIMEOUT,
+                timeout,
                 False,
                 random.Random(1),
                 lambda: self._now,

@@ -52,6 +52,14 @@ def test_other_refusals_reach_a_worker(proxy, refusal, commands):
     assert worker.ask(*commands).startswith(refusal)
 
 
+@pytest.mark.parametrize("timeout", [TIMEOUT, 45.0, 600.0])
+def test_the_session_of_any_client_outlasts_the_timeout(timeout):
+    proxy = ModelProxy(timeout=timeout)
+    assert proxy.connect().ask("INCRBY n 1") == b":1\r\n"
+    [session] = proxy.node.sessions.values()
+    assert session.ttl_ms >= 2000 * timeout
+
+
 def test_a_worker_outwaits_the_timeout_in_a_session_that_lasts(proxy):
     worker = pop(proxy)
     worker.ask("INCRBY n 1")

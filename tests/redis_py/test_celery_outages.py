@@ -19,6 +19,8 @@ import redis
 
 from balsadb import NotApplied, OutcomeUnknown
 from balsadb.client import ClerkOptions
+from balsadb.client.core.session import Session
+from balsadb.client.core.shard import session_keeper
 from balsadb.redis import sockets
 from balsadb.testing import LocalCluster
 from e2e.load import wait_until
@@ -129,6 +131,16 @@ def test_a_send_whose_reply_is_lost_is_not_repeated_and_says_so(network, direct,
             app.send_task("note", queue=name, retry_policy={"max_retries": 50})
         assert isinstance(caught.value.__cause__, OutcomeUnknown)
     assert direct.llen(name) == 1
+
+
+def test_the_session_of_a_sender_outlasts_its_default_timeout(node, name, monkeypatch):
+    import kombu
+
+    ttls = []
+    monkeypatch.setattr(session_keeper, "Session", lambda nonce, ttl: ttls.append(ttl) or Session(nonce, ttl))
+    with kombu.Connection(f"balsadb://{node.servers[0]}") as connection:
+        connection.Producer().publish("hello", name)
+        assert min(ttls) >= 2 * connection.default_channel.socket_timeout
 
 
 def test_a_sender_that_retries_forever_reaches_each_queue_once(network, direct, name):

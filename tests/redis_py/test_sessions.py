@@ -146,6 +146,16 @@ def test_a_change_of_state_waits_for_a_renewal(relay, monkeypatch):
         assert not client.exists("in database 0")
 
 
+def test_a_write_after_a_long_rest_outlasts_a_frozen_node(monkeypatch):
+    monkeypatch.setattr(sockets, "ClerkOptions", partial(ClerkOptions, session_ttl=4.0))
+    with LocalCluster(nodes=1) as cluster, Redis(host=cluster.servers[0], socket_timeout=30) as client:
+        assert client.incr("rested") == 1
+        time.sleep(3.0)
+        cluster.pause(1)
+        threading.Timer(2.0, cluster.resume, [1]).start()
+        assert client.incr("rested") == 2
+
+
 def session_of(connection):
     return connection._conversation.driver.core._main.keeper.session.id
 
@@ -187,7 +197,7 @@ def test_a_long_session_ends_with_its_client(relay, visit):
     wait_until(lambda: not is_alive(relay, session), 30, "the session is closed")
 
 
-@pytest.mark.parametrize(("timeout", "count"), [(5, 1), (600, 3)])
+@pytest.mark.parametrize(("timeout", "count"), [(5, 1), (30, 1), (31, 3), (600, 3)])
 def test_a_closed_connection_writes_again_and_keeps_only_a_short_session(relay, timeout, count):
     sessions = set()
     with Redis(host=relay.address, socket_timeout=timeout) as client:

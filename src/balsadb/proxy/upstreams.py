@@ -14,6 +14,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from balsadb.client.core.call import Address, Call, ClerkOptions, Random
 from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
+from balsadb.client.core.session import LONG_TIMEOUT, outlasting_ttl
 from balsadb.client.core.spread.whole import Whole
 from balsadb.client.failover.bindings import Bindings
 from balsadb.client.failover.outages import LostPop, Outage
@@ -219,6 +220,8 @@ class Upstreams:
         )
         core.extend_deadlines(self.timeout)
         core.set_late_backoff(LATE_BACKOFF_SECONDS)
+        if self.timeout > LONG_TIMEOUT:
+            core.lengthen_sessions(outlasting_ttl(self.timeout))
         upstream = Upstream(self, core, client)
         self.all[upstream] = None
         return upstream

@@ -12,13 +12,13 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from balsadb.client.core.call import Address
+from balsadb.client.core.session import LONG_TIMEOUT
 from balsadb.redis import rq_worker
 from balsadb.redis.adapter import FailOver, Packed
 from balsadb.redis.carrier import NOT_READY, BlockingCarrier
 from balsadb.redis.finalizers import call_within
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Pool
-from balsadb.redis.sockets import LONG_TIMEOUT
 
 T = TypeVar("T")
 

@@ -21,14 +21,13 @@ import redis
 from balsadb.client.config.servers import describe_failure, is_lasting
 from balsadb.client.core.call import Action, Address, ClerkOptions, Close, Connect, Send
 from balsadb.client.core.router import Router
+from balsadb.client.core.session import DEFAULT_TTL, LONG_TIMEOUT, outlasting_ttl
 from balsadb.client.protocol.error_classes import TEMPORARY, judge
 from balsadb.redis.carrier import Carrier, Endpoint
 from balsadb.redis.shared_topology import SharedTopology
 
 LOGIN_SECONDS_MIN: Final = 0.6
 """A login gets at least this long, however soon its call times out."""
-LONG_TIMEOUT: Final = 60.0
-SESSION_SECONDS_MAX: Final = 1800.0
 BLOCKED_SECONDS: Final = 0.5
 UNREAD_SECONDS: Final = 0.01
 """A read that ends `BLOCKED_SECONDS` late is repeated for this long, before any call times out."""
@@ -63,10 +62,10 @@ def choose_options(settings: Mapping[str, Any]) -> ClerkOptions:
 
 
 def outlasting(options: ClerkOptions, timeout: float) -> ClerkOptions:
-    """Return options whose sessions outlast a call, since a session expires while its nodes are frozen."""
+    """Return options whose sessions outlast a call."""
     if timeout <= LONG_TIMEOUT:
         return options
-    return replace(options, session_ttl=min(3.0 * timeout, SESSION_SECONDS_MAX))
+    return replace(options, session_ttl=outlasting_ttl(timeout))
 
 
 class Driver:
@@ -89,7 +88,7 @@ class Driver:
             raw=True,
             breaker=setup.has_breaker,
         )
-        if options.session_ttl > LONG_TIMEOUT:
+        if options.session_ttl > DEFAULT_TTL:
             self.core.lengthen_sessions(options.session_ttl)
         self.lock = RLock()
         """Guards the core and this object. It is never held while waiting for a reply."""
@@ -232,7 +231,7 @@ class Driver:
         which saves two writes if the connection is opened again.
         """
         core = self.core
-        if core.options.session_ttl <= LONG_TIMEOUT or self.pid != os.getpid():
+        if core.options.session_ttl <= DEFAULT_TTL or self.pid != os.getpid():
             return
         with self.lock:
             now = monotonic()

@@ -1,5 +1,7 @@
 """Sessions as the core keeps them: opening, numbers, staying alive, coming back, played without sockets."""
 
+from math import inf
+
 import pytest
 
 from balsadb.client.core.call import ClerkOptions
@@ -278,6 +280,30 @@ def test_a_session_that_may_have_ended_while_nothing_was_asked_is_not_used():
     play.now += 60.0  # tick was not called, as in a blocking Clerk between two calls
     play.submit()
     assert play.sends() == [f"SESSION OPEN {NONCE.decode()} 60000"]
+
+
+@pytest.mark.parametrize(
+    ("idle", "timeout", "is_kept"),
+    [(49, 10, True), (51, 10, False), (29, 30, True), (31, 30, False), (29, inf, True), (31, inf, False)],
+)
+def test_a_write_does_not_begin_in_a_session_that_may_end_before_its_deadline(idle, timeout, is_kept):
+    play = SessionPlay()
+    play.opened()
+    play.sends()
+    play.reply(b":1\r\n")
+    play.now += idle  # without a tick, as in a synchronous client between two calls
+    play.submit(timeout=timeout)
+    replaced = ["SESSION CLOSE id", f"SESSION OPEN {NONCE.decode()} 60000"]
+    assert play.sends() == (["ONCE id 2 2 APPEND k v"] if is_kept else replaced)
+
+
+def test_an_old_session_is_kept_while_a_write_awaits_its_reply():
+    play = SessionPlay()
+    play.opened(timeout=inf)
+    play.sends()
+    play.now += 55.0
+    play.submit()
+    assert play.sends() == ["ONCE id 2 1 APPEND k v"]
 
 
 def test_a_long_session_that_may_have_been_evicted_is_closed_and_replaced():

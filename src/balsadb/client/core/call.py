@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Any, Final, Protocol, TypeAlias
 
-from balsadb.client.core.session import RENEWALS, Session
+from balsadb.client.core.session import DEFAULT_TTL, RENEWALS, Session
 from balsadb.client.core.waiting import Waiting
 from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.errors import ClientError
@@ -80,7 +80,7 @@ class ClerkOptions:
     """Also use the members that the servers report, not only the configured servers."""
     sessions: bool = True
     """Run writes in a session, exactly once. If False, a write whose reply was lost is not retried."""
-    session_ttl: float = 60.0
+    session_ttl: float = DEFAULT_TTL
     """How long an idle session lives on the servers. The Clerk renews it after a third of this time."""
     close_timeout: float = 1.0
     """How long `close` waits for the reply to SESSION CLOSE. An unclosed session expires on its own."""

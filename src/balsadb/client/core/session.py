@@ -15,6 +15,10 @@ from typing import Final
 from balsadb.client.protocol.encoding import Command, Kind, bulk, command
 from balsadb.kv.protocol.limits import EVICTABLE_IDLE_MS, EVICTABLE_NONCE, SESSION_WINDOW
 
+DEFAULT_TTL: Final = 60.0
+LONG_TIMEOUT: Final = DEFAULT_TTL / 2
+"""A call with a longer timeout may outlast a session that has the default TTL."""
+_TTL_MAX: Final = 1800.0
 RENEWALS: Final = 3
 """Number of renewals per session TTL; with three, a session survives one failed renewal."""
 RELEASE_SECONDS: Final = 0.5
@@ -22,6 +26,11 @@ RELEASE_SECONDS: Final = 0.5
 _LARGE_BYTES: Final = 64 * 1024
 _LARGE_ITEMS: Final = 256
 """A reply is large if it has a string of `_LARGE_BYTES`, or a list of this many items."""
+
+
+def outlasting_ttl(timeout: float) -> float:
+    """Return the TTL for calls with a long timeout. A session also expires while its nodes are frozen."""
+    return min(3.0 * timeout, _TTL_MAX)
 
 
 class Session:
@@ -126,6 +135,15 @@ class Session:
     def is_stale(self, now: float) -> bool:
         """Tell whether the session may have expired or been evicted."""
         return now >= self.renewed_at + self.guaranteed
+
+    def must_be_replaced(self, now: float, deadline: float) -> bool:
+        """Tell whether the session is idle, and may end before the retries of a new write do.
+
+        In the first half of its TTL it is kept for any deadline, or every write might open a session.
+        """
+        age = now - self.renewed_at
+        is_too_old = age >= self.guaranteed or (age > self.ttl / 2 and self.may_be_over(deadline))
+        return is_too_old and bool(self.id) and self.is_idle
 
     def next_number(self) -> int:
         """Allocate the sequence number of the next write."""

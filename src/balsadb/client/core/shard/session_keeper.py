@@ -32,7 +32,8 @@ class SessionKeeper:
         """Return the session for the held writes. If it has no id yet, SESSION OPEN is pending."""
         context = self._context
         session = self.session
-        if session is not None and session.id and session.is_stale(context.now) and session.is_idle:
+        deadline = self._queue.held[0].deadline
+        if session is not None and session.must_be_replaced(context.now, deadline):
             self._retire(session)
             session = None
         if session is None:
@@ -43,7 +44,6 @@ class SessionKeeper:
             session.renewing = True
             ttl_ms = max(1, round(session.ttl * 1000))
             opening = command(Kind.READ, b"SESSION", b"OPEN", session.nonce, ttl_ms)
-            deadline = self._queue.held[0].deadline
             self._queue.add(Call(opening, Kind.READ, deadline, then=partial(self._opened, session)))
         return session
 
