@@ -178,5 +178,8 @@ class Program:
     def close(self):
         self.is_connected = False
 
+    def has_unread_end(self):
+        return False
+
     def progressed(self):
         pass

@@ -25,6 +25,10 @@ class Output(Protocol):
         """Close the socket once everything has been sent. This may be called twice."""
         ...
 
+    def has_unread_end(self) -> bool:
+        """Tell whether the end of the client's input is the next thing to read."""
+        ...
+
     def progressed(self) -> None:
         """Note that `ProxyClient.input_bytes` has changed."""
         ...
@@ -202,8 +206,21 @@ class ProxyClient:
 
     def advance(self) -> None:
         """Pass on the replies that have arrived, and run further commands."""
-        if not self.is_closed:
-            self._advance(self._clients.upstreams.clock())
+        if self.is_closed:
+            return
+        now = self._clients.upstreams.clock()
+        alone = self.connection.replies.alone
+        if alone is not None and alone.call.done and self._has_left_its_pop(now):
+            self.end()
+        else:
+            self._advance(now)
+
+    def _has_left_its_pop(self, now: float) -> bool:
+        """Ask the socket, since a proxy that has stalled may find a pop's reply before its client's end."""
+        remote = self.connection.remote
+        if remote is None or remote.has_left or not remote.has_waited(now):
+            return False
+        return self.connection.ending.has_open_pop and self._output.has_unread_end()
 
     def _advance(self, now: float) -> None:
         connection = self.connection

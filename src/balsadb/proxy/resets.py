@@ -7,6 +7,17 @@ import contextlib
 import socket
 
 
+def has_unread_end(transport: asyncio.BaseTransport) -> bool:
+    """Tell whether the next read would find the end of the input, or a reset."""
+    connection = socket.socket(fileno=transport.get_extra_info("socket").fileno())
+    try:
+        return not connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+    except OSError as error:
+        return not isinstance(error, BlockingIOError)
+    finally:
+        connection.detach()
+
+
 class ResetWatch:
     """Watches a connection after the end of its input.
 

@@ -25,7 +25,7 @@ from balsadb.errors import ClientError, UsageError
 from balsadb.proxy.client import Clients, ProxyClient
 from balsadb.proxy.forks import ClientProcess, Forks
 from balsadb.proxy.probe import PROBE_SECONDS, probe
-from balsadb.proxy.resets import ResetWatch
+from balsadb.proxy.resets import ResetWatch, has_unread_end
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.server import sockets
 from balsadb.server.runtime import descriptors
@@ -396,6 +396,10 @@ class ClientSocket(asyncio.Protocol):
         with contextlib.suppress(OSError):
             self._transport.write_eof()
         loop.call_at(remote.answered_at + CLOSING_SECONDS, self._transport.close)
+
+    def has_unread_end(self) -> bool:
+        """Tell whether the client has left, although the event loop has not said so yet."""
+        return self._transport.is_closing() or has_unread_end(self._transport)
 
     def progressed(self) -> None:
         """Pause or resume reading, by the size of the input that waits."""

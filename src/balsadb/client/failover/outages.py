@@ -186,7 +186,7 @@ class RemoteClient:
         self.is_behind_write = has_more and (
             self.is_behind_write or any(_may_have_changed(one) for one in calls)
         )
-        if not (has_more or self.has_left) and self._has_waited(now):
+        if not (has_more or self.has_left) and self.has_waited(now):
             self._late = [*self.answered, *self._writes_of(calls)]
         if has_more or self._continues_until:
             self.answered.extend(self._writes_of(calls))
@@ -199,7 +199,7 @@ class RemoteClient:
         self._served_by = inf
         return not (has_failed(call) or is_resent or is_late)
 
-    def _has_waited(self, now: float) -> bool:
+    def has_waited(self, now: float) -> bool:
         """Tell whether the client may have timed out since its last input."""
         outage = self._outage
         sent_at = self.sent_at
@@ -254,7 +254,7 @@ class RemoteClient:
             return False
         first = calls[0]
         is_unserved = _is_unserved(first) or _is_overdue(first, now)
-        if self._has_waited(now):
+        if self.has_waited(now):
             if is_unserved or first.wait is None:
                 self.resends.note_wait(self.sent_at, now)
             self.expect_resend(now)

@@ -99,6 +99,10 @@ class Socket:
         self._replies += [missing] * (self._expected - len(self._replies))
         self._finish()
 
+    def has_unread_end(self) -> bool:
+        """Return False: the proxy learns of an end at once."""
+        return False
+
     def progressed(self) -> None:
         """Do nothing: the input is never large."""
 
