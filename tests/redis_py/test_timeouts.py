@@ -28,7 +28,7 @@ def session_seconds(monkeypatch):
     return found
 
 
-@pytest.mark.parametrize(("timeout", "ttl"), [(60, 60), (415, 1245), (86400, 1800)])
+@pytest.mark.parametrize(("timeout", "ttl"), [(30, 60), (60, 180), (415, 1245), (86400, 1800)])
 def test_a_long_timeout_gets_a_longer_session(url, session_seconds, timeout, ttl):
     with Redis.from_url(url, socket_timeout=timeout) as client:
         client.incr("n")
