@@ -31,7 +31,8 @@ USUAL := $(SHORT) and not promise and not extra
 COMPILED_CORE := $(addprefix tests/,compatibility raft wire resp lua kv/*/test_*against_redis.py \
 	kv/apply/test_determinism.py kv/apply/test_notifications.py kv/commands/test_dump.py kv/commands/test_functions.py \
 	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py fuzz/commands fuzz/searches)
-COMPILED := $(addprefix tests/,e2e cli client proxy redis_py) $(COMPILED_CORE)
+COMPILED_PROCESSES := $(addprefix tests/,e2e cli client proxy redis_py)
+COMPILED := $(COMPILED_PROCESSES) $(COMPILED_CORE)
 # Of the long tests with real processes, those whose subject is the node rather than a tool or a client.
 COMPILED_LONG := $(COMPILED_CORE) tests/soak/leaks \
 	$(patsubst %,tests/e2e/test_%.py,nemesis exactly_once bugs_in_commands attacks \
@@ -145,6 +146,7 @@ test-alone: $(TOOLS)
 
 test-native-long: $(NATIVE_READY)
 	$(NATIVE)/bin/python $(PARALLEL) -m '(long or promise or extra) and not alone' $(COMPILED_LONG)
+	$(NATIVE)/bin/python $(QUICKLY) -m 'extra and $(SHORT) and not promise' $(COMPILED_PROCESSES)
 
 test-native-alone: $(NATIVE_READY)
 	$(NATIVE)/bin/python $(PYTEST) -m alone $(COMPILED)

@@ -108,6 +108,7 @@ def test_a_cluster_of_the_projects_own_is_isolated_too(tmp_path):
     assert "3 passed" in run_pytest(tmp_path)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_a_test_may_kill_other_nodes_besides_the_leader(tmp_path):

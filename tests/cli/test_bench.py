@@ -16,7 +16,7 @@ from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.resp.parser import CommandParser
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
 SHORT = ("--clients", "4", "--seconds", "0.2", "--keys", "30", "--value-bytes", "10")
 LOOKS = serve, serve

@@ -20,7 +20,7 @@ from balsadb.storage.io.files import OsFiles
 from balsadb.storage.state.rocksdb import StateDirectory
 from balsadb.storage.wal.log import WalOptions
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from balsadb.cli.shell.prompt import _Prompt
 from balsadb.client.tools.contact import Contact
 from balsadb.testing import LocalCluster
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 TITLE = b"\x1b]0;title\x07"
 
 

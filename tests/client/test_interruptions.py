@@ -131,6 +131,7 @@ def test_an_exception_in_the_main_thread_fails_no_call_of_another():
     assert replies == list(range(1, len(replies) + 1))
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_an_interrupted_close_can_be_repeated_and_ends_the_calls_of_other_threads():
     def read(clerk, errors):

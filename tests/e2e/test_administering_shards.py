@@ -25,6 +25,8 @@ from e2e.test_shards import plain
 from local_proxy import local_proxy
 from spreads import await_sweeps
 
+pytestmark = pytest.mark.extra
+
 MB = 2**20
 SPREAD = "shard spread b c d --database 1 --divide"
 

@@ -73,6 +73,7 @@ def test_a_session_ends_with_its_clerk(shared_cluster):
     assert left_ms(shared_cluster, id) is None
 
 
+@pytest.mark.extra
 def test_an_idle_asyncio_clerk_keeps_its_session_and_a_forgotten_one_loses_it(shared_cluster):
     options = ClerkOptions(session_ttl=5)  # a renewal may be over 3 s late
     forgotten = BlockingClerk(shared_cluster.servers, options=options)

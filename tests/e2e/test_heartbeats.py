@@ -5,6 +5,8 @@ from __future__ import annotations
 import socket
 from contextlib import ExitStack
 
+import pytest
+
 from balsadb.util.address import parse_address
 
 
@@ -33,6 +35,7 @@ class Line:
         return line
 
 
+@pytest.mark.extra
 def test_subscribers_count_everywhere_and_a_node_that_is_left_alone_sends_its_clients_away(cluster):
     with ExitStack() as stack:
         blocked, subscriber, plain_blocked, plain_subscriber = (

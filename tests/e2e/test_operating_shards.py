@@ -22,6 +22,8 @@ from e2e.load import wait_until
 from e2e.shard_tools import page_of, split, status_of
 from local_proxy import local_proxy
 
+pytestmark = pytest.mark.extra
+
 PASSWORD = "five quick zebras jump"
 
 

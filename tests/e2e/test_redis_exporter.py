@@ -14,6 +14,8 @@ from e2e.load import wait_until
 from installed import require
 from real_redis import free_port
 
+pytestmark = pytest.mark.extra
+
 WRITES = "SET text a, APPEND text b, SET text c NX, HSET hash f v, RPUSH list a b, LPOP list, ZADD ranks 1 m"
 HITS = "GET text, MGET text text, EXISTS hash, TTL text, HGETALL hash, LRANGE list 0 -1, ZRANK ranks m"
 MISSES = "GET none, MGET none none, HGET none f, SCARD none"

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
+
 from mutants.catalogue import MUTANTS
 from mutants.planting import Gone, planted
 
 
+@pytest.mark.extra
 def test_every_bug_finds_its_place():
     gone = []
     for mutant in MUTANTS:

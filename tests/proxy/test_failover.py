@@ -214,6 +214,7 @@ def test_a_stream_reader_misses_no_entry(place):
     assert not losses
 
 
+@pytest.mark.extra
 def test_a_frozen_leader_is_only_a_pause_and_a_lost_majority_is_an_error():
     with (
         LocalCluster(nodes=3) as cluster,

@@ -15,6 +15,7 @@ def role_in_hello(client):
     return reply["role"] if isinstance(reply, dict) else reply[reply.index("role") + 1]
 
 
+@pytest.mark.extra
 def test_info_role_and_hello_of_a_follower_become_those_of_a_primary():
     unreachable = {node: f"127.0.0.1:{node}" for node in (1, 2, 3)}  # so that the proxy stays with its node
     with LocalCluster(nodes=3, advertise=unreachable, settings={"election_timeout_ms": 2_000}) as cluster:

@@ -64,6 +64,7 @@ def test_a_subscriber_leaves_a_frozen_node(cluster, url, protocol):
             assert kinds(messages, 1) == [("message", b"news", b"yes")]
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.parametrize("command", ["subscribe", "psubscribe"])
 def test_a_first_subscription_that_is_lost_on_its_way_is_a_gap(cluster, url, protocol, command):
@@ -77,6 +78,7 @@ def test_a_first_subscription_that_is_lost_on_its_way_is_a_gap(cluster, url, pro
             assert messages.connection.take_gap()
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_it_is_a_gap_with_asyncio_too(cluster, url, protocol):
     async def listen():

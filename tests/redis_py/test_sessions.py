@@ -146,6 +146,7 @@ def test_a_change_of_state_waits_for_a_renewal(relay, monkeypatch):
         assert not client.exists("in database 0")
 
 
+@pytest.mark.extra
 def test_a_write_after_a_long_rest_outlasts_a_frozen_node(monkeypatch):
     monkeypatch.setattr(sockets, "ClerkOptions", partial(ClerkOptions, session_ttl=4.0))
     with LocalCluster(nodes=1) as cluster, Redis(host=cluster.servers[0], socket_timeout=30) as client:

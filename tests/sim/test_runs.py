@@ -30,11 +30,13 @@ def test_the_same_seed_gives_the_same_run():
     assert first.faults == second.faults > 0
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_another_seed_gives_another_run():
     assert run_seed(7, BUSY)[0].trace_hash != run_seed(8, BUSY)[0].trace_hash
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_fresh_process_with_another_hash_seed_gives_the_same_run():
     def run(hash_seed: str) -> bytes:

@@ -9,6 +9,7 @@ from balsadb.sim.runs import Kind, describe, run_seed
 from balsadb.sim.search.checker import find_unreached
 
 
+@pytest.mark.extra
 def test_searches_equal_the_model_in_every_situation():
     counts = Counter()
     for seed in 9, 10, 13, *range(24, 43):  # the first three reach the most

@@ -45,6 +45,7 @@ FAULTS_OF_0_5_0 = [
 ]
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("first", few(range(0, 10 * SEEDS, SEEDS)))
 def test_the_recipes_agree_with_their_models(first):
     for seed in range(first, first + SEEDS):

@@ -35,6 +35,7 @@ def test_a_seed_finds_nothing(seed):
     assert result.error is None, describe(seed, result)
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_every_command_of_the_table_is_drawn_and_succeeds():
     of_nodes = {
@@ -93,6 +94,7 @@ def test_a_syntax_is_read_as_the_documentation_means_it(syntax, expected):
     assert {" ".join(draw_words(syntax.encode(), rng, 2)) for _ in range(200)} == expected
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_seed_draws_the_same_steps_each_time():
     assert run_seed(7).steps == run_seed(7).steps

@@ -2,11 +2,14 @@
 
 from collections import Counter
 
+import pytest
+
 from balsadb.sim.search.checker import find_unreached
 from fuzz.commands.seeds import describe
 from fuzz.searches.campaign import run_seed
 
 
+@pytest.mark.extra
 def test_searches_equal_the_model_in_every_situation():
     counts = Counter()
     for seed in range(40):

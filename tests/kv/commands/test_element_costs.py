@@ -78,6 +78,7 @@ LEAVES = {"hash": 1, "list": 1, "set": 1, "sorted set": 3}
 """How many the change is about: of a sorted set one with the member, and those of both scores."""
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", CHANGES)
 def test_one_changed_element_writes_patches_of_a_leaf_and_of_the_branches_above(kind: str) -> None:

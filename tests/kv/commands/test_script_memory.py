@@ -32,6 +32,7 @@ def peak_of(fed: Fed, source: str) -> tuple[str, int]:
         tracemalloc.stop()
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize(
     "body",
     [

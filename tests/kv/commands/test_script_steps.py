@@ -46,6 +46,7 @@ def test_every_command_of_scripts_has_a_pinned_price(level):
     assert {command.name for command in DIRECT.values() if command.level <= level} <= pinned
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.patches
 @pytest.mark.parametrize(

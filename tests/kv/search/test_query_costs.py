@@ -15,6 +15,8 @@ from balsadb.kv.search.evaluation.group import GROUPED_BITS
 from kv.apply.test_acl import Ruled
 from kv.conftest import Fed, plain, words
 
+pytestmark = pytest.mark.extra
+
 SMALL = 600
 SCHEMA = "PREFIX 1 d SCHEMA t TEXT kind TAG user TAG n NUMERIC tie NUMERIC at GEO note TAG INDEXMISSING"
 

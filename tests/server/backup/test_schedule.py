@@ -184,6 +184,7 @@ def test_a_member_that_is_busy_for_ever_is_not_waited_for():
     assert place.look() == 1
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 def test_a_process_that_hangs_on_a_file_is_ended(tmp_path):
     pipe = tmp_path / "20200101T000000Z-5f3a91bc-9.balsa"

@@ -21,7 +21,7 @@ from balsadb.server.clients.net import in_process
 from balsadb.util.address import parse_address
 from server.lone_node import _free_addresses, lone_node
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
 PATIENT = ClerkOptions(heartbeat_timeout=10)
 
@@ -227,7 +227,6 @@ def hold_with_threads(address, options):
             return clerk.hvals("h"), clerk.increment("n")
 
 
-@pytest.mark.extra
 @pytest.mark.parametrize("is_async", [True, False])
 @in_scene
 async def test_a_long_read_costs_its_clerk_no_lock_job_or_write(scene, is_async):

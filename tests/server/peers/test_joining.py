@@ -93,6 +93,7 @@ def test_an_id_that_was_removed_is_refused_at_once():
         run(FakeServer(), lambda address: joining.find(address, 9, ClientPorts()))
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize(
     "server",
     [
