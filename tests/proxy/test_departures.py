@@ -5,7 +5,7 @@ import pytest
 from balsadb.client.core.call import Call
 from balsadb.client.core.spread.whole import Whole, limit_sending
 from balsadb.client.protocol.encoding import NOTHING, Kind
-from proxy.model_proxy import TIMEOUT, ModelProxy
+from proxy.model_proxy import LAG_SECONDS, TIMEOUT, ModelProxy
 from proxy.wire import encoded
 
 QUEUED_WRITE = "SCAN 0", "INCRBY n 1"
@@ -67,6 +67,18 @@ def test_the_answered_first_part_of_a_pipeline_is_not_run_again(proxy, size, cut
     proxy.node.is_down = False
     proxy.connect().ask(*first, "INCRBY m 1")
     assert proxy.node.data[b"n"] == count
+
+
+def test_a_write_before_an_unanswered_transaction_is_not_run_again(proxy):
+    pipeline = "INCRBY n 1", "MULTI", "INCRBY m 1"
+    program = proxy.connect()
+    program.ask("SET b 1", "SET a 1")  # opens its session
+    proxy.node.is_slow = True
+    assert program.ask(*pipeline, seconds=LAG_SECONDS + 0.6) == b":1\r\n"
+    program.client.end()
+    proxy.node.is_slow = False
+    assert proxy.connect().ask(*pipeline, seconds=5).startswith(b"-UNKNOWN")
+    assert proxy.node.data[b"n"] == b"1"
 
 
 def test_a_waiting_client_tries_less_often_in_a_long_outage(proxy):

@@ -89,6 +89,30 @@ def test_a_client_that_has_read_its_late_reply_stops_no_write(address, node, pip
     assert node.ask("GET n") == b"$1\r\n2\r\n"
 
 
+@pytest.mark.parametrize("end", ["shutdown", "close", "read"])
+@pytest.mark.parametrize("last", ["QUIT", "MULTI"])
+def test_a_pipeline_may_end_in_a_command_that_the_proxy_answers_itself(address, node, last, end):
+    commands = ["INCR n", last]
+    with Wire(address) as first:
+        first.send(*commands)
+        answer_late(node, address, FAILOVER_SECONDS if end == "close" else WAITED_SECONDS)
+        eventually(lambda: first.socket.recv(200, socket.MSG_PEEK).count(b"\r\n") == 2)
+        if end == "read":
+            assert all(first.read() for _ in commands)
+        if end != "close":
+            first.socket.shutdown(socket.SHUT_RDWR)
+            time.sleep(0.05)
+    with Wire(address) as second:
+        assert second.ask_all(*commands)[0].startswith(b":2" if end == "read" else b"-UNKNOWN")
+
+
+def test_a_late_reply_before_quit_is_followed_by_the_end_of_the_connection(address, node):
+    with Wire(address) as client:
+        client.send("INCR n", "QUIT")
+        answer_late(node, address)
+        assert [client.read() for _ in range(3)] == [b":1\r\n", b"+OK\r\n", b""]
+
+
 def test_a_client_that_always_closes_with_a_reset_stops_no_write_in_a_failover(proxy, node):
     with Wire(proxy.port) as first:
         first.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))

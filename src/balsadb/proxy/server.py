@@ -392,10 +392,14 @@ class ClientSocket(asyncio.Protocol):
             self._transport.close()
             return
         # A write to a closed socket fails. The client would discard its unread replies, and repeat their
-        # commands.
-        with contextlib.suppress(OSError):
-            self._transport.write_eof()
-        loop.call_at(remote.answered_at + CLOSING_SECONDS, self._transport.close)
+        # commands. A client that has timed out sends no reset if both directions are shut down.
+        if not remote.ends_late_without_call:
+            with contextlib.suppress(OSError):
+                self._transport.write_eof()
+        loop.call_at(remote.answered_at + CLOSING_SECONDS, self._close_now)
+
+    def _close_now(self) -> None:
+        (self._reset or self._transport).close()
 
     def has_unread_end(self) -> bool:
         """Tell whether the client has left, although the event loop has not said so yet."""

@@ -174,7 +174,7 @@ class FailoverConnection:
         while True:
             while due and (call := due[0].call).done:
                 if calls := replies.pass_on_plain():
-                    self._note_finished(calls, has_more)
+                    self._note_finished(calls, has_more or self._transactions.open is not None)
                 elif replies.is_shared and isinstance(call.error, AuthenticationError):
                     self.stop_sharing()  # that connection's login is stale, which this client's may not be
                 elif call.error is None or not self._held_call.holds(call, now):
@@ -307,7 +307,8 @@ class FailoverConnection:
         pending = replies.take_oldest()
         call = pending.call
         ready = replies.ready
-        self._note_finished([call], has_more)
+        # The commands of an open transaction are not in the queue. Its own calls run alone.
+        self._note_finished([call], has_more or not (was_alone or self._transactions.open is None))
         if call.error is None and pending.then is None:
             if pending.shows:
                 ready.append(call.reply)

@@ -297,16 +297,23 @@ class RemoteClient:
         while self.answered:
             self.resends.abandon(departure, self.answered.popleft(), None, now)
 
+    @property
+    def ends_late_without_call(self) -> bool:
+        """Tell whether a write's reply was late, and only commands such as QUIT followed it."""
+        if not self.answered or self._late is not None or self.has_left or self._replies.due:
+            return False
+        return self.has_waited(self.answered_at)
+
     def may_have_timed_out(self, now: float, timeout_min: float) -> bool:
         """Tell whether a client that leaves now may have timed out just as the reply to a write arrived."""
-        if not self._late or self.answered_at < self.sent_at + timeout_min:
+        if not (self._late or self.ends_late_without_call) or self.answered_at < self.sent_at + timeout_min:
             return False
         return now < self.answered_at + BACKOFF_SECONDS
 
     def expect_resend_if(self, is_unread: Callable[[], bool], now: float) -> None:
         """Note that such a client has left. It sends its pipeline again if it has not read that reply."""
         departure = self.resends.depart(now, is_unread)
-        for fingerprint in self._late or ():
+        for fingerprint in self._late or self.answered:
             self.resends.abandon(departure, fingerprint, None, now)
         self._late = None
 
