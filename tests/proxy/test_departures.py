@@ -16,6 +16,14 @@ def proxy():
     return ModelProxy()
 
 
+@pytest.fixture
+def writer(proxy):
+    """A client whose own connection has a session."""
+    program = proxy.connect()
+    program.ask("SET a 1", "SET b 1")
+    return program
+
+
 def leave_in_outage(proxy, program, data):
     proxy.node.is_down = True
     program.client.feed(data)
@@ -69,16 +77,47 @@ def test_the_answered_first_part_of_a_pipeline_is_not_run_again(proxy, size, cut
     assert proxy.node.data[b"n"] == count
 
 
-def test_a_write_before_an_unanswered_transaction_is_not_run_again(proxy):
+def test_a_write_before_an_unanswered_transaction_is_not_run_again(proxy, writer):
     pipeline = "INCRBY n 1", "MULTI", "INCRBY m 1"
-    program = proxy.connect()
-    program.ask("SET b 1", "SET a 1")  # opens its session
     proxy.node.is_slow = True
-    assert program.ask(*pipeline, seconds=LAG_SECONDS + 0.6) == b":1\r\n"
-    program.client.end()
+    assert writer.ask(*pipeline, seconds=LAG_SECONDS + 0.6) == b":1\r\n"
+    writer.client.end()
     proxy.node.is_slow = False
     assert proxy.connect().ask(*pipeline, seconds=5).startswith(b"-UNKNOWN")
     assert proxy.node.data[b"n"] == b"1"
+
+
+@pytest.mark.parametrize("later", [["QUIT"], ["PING"] * 8], ids=["goodbye", "steady traffic"])
+@pytest.mark.parametrize("command", ["INCRBY n 1", "BLPOP jobs 0"])
+def test_further_input_does_not_hide_that_a_client_has_waited(proxy, writer, command, later):
+    proxy.node.data[b"jobs"] = b"job"
+    proxy.node.is_slow = True
+    writer.client.feed(encoded(command))
+    for one in later:
+        proxy.run(0.8 / len(later))
+        writer.client.feed(encoded(one))
+    writer.client.end()
+    proxy.node.is_slow = False
+    assert proxy.connect().ask("INCRBY n 1", seconds=8)
+    assert (proxy.node.data[b"n"], proxy.node.data.get(b"jobs")) == (b"1", b"job")
+
+
+@pytest.mark.parametrize("last", ["RESET", "HEARTBEAT", "MULTI"])
+def test_the_writes_of_a_finished_pipeline_are_forgotten(proxy, writer, last):
+    assert writer.ask("INCRBY n 1", last).count(b"\r\n") == 2
+    leave_in_outage(proxy, writer, encoded("GET a"))
+    proxy.node.is_down = False
+    assert proxy.connect().ask("INCRBY n 1", seconds=2) == b":2\r\n"
+
+
+@pytest.mark.parametrize("is_write_answered", [False, True])
+def test_a_stopping_proxy_answers_an_open_transaction_behind_a_write(proxy, writer, is_write_answered):
+    proxy.node.is_slow = True
+    replies = writer.ask("INCRBY n 1", "MULTI", "INCRBY m 1", seconds=0.5 + LAG_SECONDS * is_write_answered)
+    writer.client.fail_writes()
+    first, *rest = (replies + writer.read(0.1)).splitlines()
+    assert first.startswith(b":1" if is_write_answered else b"-UNKNOWN")
+    assert [reply.split()[0] for reply in rest] == [b"-CLUSTERDOWN"] * 2
 
 
 def test_a_waiting_client_tries_less_often_in_a_long_outage(proxy):

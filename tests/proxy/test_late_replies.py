@@ -1,5 +1,6 @@
 """Clients that resend a write, although the proxy has not seen them give up on it."""
 
+import select
 import signal
 import socket
 import struct
@@ -22,6 +23,9 @@ PIPELINES = {
     "pipeline": ["INCR n", "SCAN 0", "GET n"],
     "transaction": ["MULTI", "INCR n", "EXEC"],
 }
+GOODBYE = pytest.param(
+    "QUIT", marks=pytest.mark.skipif(not hasattr(select, "POLLRDHUP"), reason="Linux only")
+)
 
 
 @pytest.fixture(scope="module")
@@ -178,7 +182,23 @@ def test_a_write_that_timed_out_in_a_stalled_proxy_does_not_run_again(proxy, nod
     eventually(lambda: node.ask("GET n") == b"$1\r\n1\r\n")
 
 
-@pytest.mark.parametrize("end", ["close", "reset", "Unix socket", "none"])
+def test_the_time_of_a_stall_counts_for_a_client_that_closes_without_a_shutdown(proxy, node):
+    node.ask("CLIENT UNPAUSE")
+    with Wire(proxy.port) as first:
+        first.ask("PING")
+        proxy.process.send_signal(signal.SIGSTOP)
+        try:
+            time.sleep(0.1)
+            first.send("INCR n")
+            time.sleep(FAILOVER_SECONDS)
+        finally:
+            proxy.process.send_signal(signal.SIGCONT)
+        assert first.socket.recv(100, socket.MSG_PEEK) == b":1\r\n"
+    with Wire(proxy.port) as second:
+        assert second.ask("INCR n").startswith(b"-UNKNOWN")
+
+
+@pytest.mark.parametrize("end", ["close", "reset", "Unix socket", "none", GOODBYE])
 @pytest.mark.parametrize(("push", "pop"), [("RPUSH jobs a", "BLPOP"), ("ZADD jobs 1 a", "BZPOPMIN")])
 def test_a_stalled_proxy_puts_back_what_was_popped_for_a_client_that_left_meanwhile(
     cluster, node, push, pop, end
@@ -200,6 +220,8 @@ def test_a_stalled_proxy_puts_back_what_was_popped_for_a_client_that_left_meanwh
                 eventually(lambda: node.ask("EXISTS jobs") == b":0\r\n")
                 if end == "reset":
                     client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                if end == "QUIT":
+                    client.send("QUIT")
                 if end != "none":
                     client.socket.close()
             finally:

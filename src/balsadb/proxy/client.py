@@ -26,7 +26,7 @@ class Output(Protocol):
         ...
 
     def has_unread_end(self) -> bool:
-        """Tell whether the end of the client's input is the next thing to read."""
+        """Tell whether the client has ended its input, although that is not read yet."""
         ...
 
     def progressed(self) -> None:
@@ -124,9 +124,12 @@ class ProxyClient:
     def end(self, is_gone: bool = False) -> None:
         """Note the end of the input. The commands received still run, but none blocks or reads for long."""
         self._has_ended = True
-        self._own.core.leave(self._clients.upstreams.clock(), 0.0 if is_gone else HALF_CLOSED_SECONDS)
-        self.connection.ending.end(self._clients.upstreams.clock())
+        self._note_left(self._clients.upstreams.clock(), is_gone)
         self.advance()
+
+    def _note_left(self, now: float, is_gone: bool) -> None:
+        self._own.core.leave(now, 0.0 if is_gone else HALF_CLOSED_SECONDS)
+        self.connection.ending.end(now)
 
     def stop_when_idle(self) -> None:
         """Like `stop`, but take the rest of a pipeline. A library would send all of a cut one again."""
@@ -211,9 +214,8 @@ class ProxyClient:
         now = self._clients.upstreams.clock()
         alone = self.connection.replies.alone
         if alone is not None and alone.call.done and self._has_left_its_pop(now):
-            self.end()
-        else:
-            self._advance(now)
+            self._note_left(now, False)  # input before the end may still be unread
+        self._advance(now)
 
     def _has_left_its_pop(self, now: float) -> bool:
         """Ask the socket, since a proxy that has stalled may find a pop's reply before its client's end."""

@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import select
 import socket
 
 
 def has_unread_end(transport: asyncio.BaseTransport) -> bool:
-    """Tell whether the next read would find the end of the input, or a reset."""
-    connection = socket.socket(fileno=transport.get_extra_info("socket").fileno())
+    """Tell whether the end of the input or a reset has arrived. Only Linux sees it behind unread data."""
+    descriptor = transport.get_extra_info("socket").fileno()
+    if hasattr(select, "POLLRDHUP"):
+        poll = select.poll()
+        poll.register(descriptor, select.POLLRDHUP)
+        return bool(poll.poll(0))
+    connection = socket.socket(fileno=descriptor)
     try:
         return not connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
     except OSError as error:

@@ -20,6 +20,7 @@ from balsadb.client.config.tls import Tls, TlsSetting, client_context, load_cont
 from balsadb.client.core.call import Address, Call
 from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
+from balsadb.client.failover.resends import BACKOFF_SECONDS
 from balsadb.client.transport.aio_sockets import AsyncSockets
 from balsadb.errors import ClientError, UsageError
 from balsadb.proxy.client import Clients, ProxyClient
@@ -391,11 +392,13 @@ class ClientSocket(asyncio.Protocol):
         if remote is None or remote.has_left or loop.time() >= remote.answered_at + CLOSING_SECONDS:
             self._transport.close()
             return
+        if remote.has_late_end:  # a client that has timed out sends no reset once both sides have shut down
+            loop.call_at(remote.answered_at + BACKOFF_SECONDS, self._close_now)
+            return
         # A write to a closed socket fails. The client would discard its unread replies, and repeat their
-        # commands. A client that has timed out sends no reset if both directions are shut down.
-        if not remote.ends_late_without_call:
-            with contextlib.suppress(OSError):
-                self._transport.write_eof()
+        # commands.
+        with contextlib.suppress(OSError):
+            self._transport.write_eof()
         loop.call_at(remote.answered_at + CLOSING_SECONDS, self._close_now)
 
     def _close_now(self) -> None:

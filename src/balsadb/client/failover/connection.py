@@ -189,13 +189,19 @@ class FailoverConnection:
                 self.ending.answer_queued()
             if not (due and due[0].call.done):  # a resend fails at once
                 break
+        is_behind_write = self.remote is not None and self.remote.is_behind_write
+        if (is_behind_write or self._transactions.open is not None) and self.is_idle and not has_more:
+            self._end_pipeline(now)
+
+    def _end_pipeline(self, now: float) -> None:
+        """Finish a pipeline that ends in an open transaction, or in a command without a call."""
         transaction = self._transactions.open
-        if (
-            transaction is not None
-            and transaction.is_unanswered
-            and self.is_idle
-            and not (has_more or self.has_ended)
-        ):
+        if transaction is None or not transaction.is_unanswered or self.has_ended:
+            if self.remote is not None and self.remote.is_behind_write:
+                self.remote.note_end_without_call(now)
+        elif self._pipeline.refuses:
+            self.ending.answer_queued()
+        else:
             self._transactions.dry_run(transaction)
 
     def drop_queued(self) -> None:

@@ -57,13 +57,23 @@ class Outage:
         self.awake_from = -inf
         self.awake_until = inf
         """Input that is read outside this time may have waited for the proxy itself."""
+        self._awake_at = inf
+        self._stalled_at = inf
 
     def note_awake(self, now: float, interval: float) -> None:
         """Record that the proxy runs. Unless it stalls, it does so again within `interval`."""
         if now > self.awake_until:
             self.awake_from = now + WAITED_SECONDS
-            self.resends.note_wait(self.awake_until - WAITED_SECONDS - interval, now)
+            self._stalled_at = self._awake_at
+            self.resends.note_wait(self._stalled_at, now)
+        self._awake_at = now
         self.awake_until = now + interval + WAITED_SECONDS
+
+    def earliest_sending(self, read_at: float) -> float:
+        """Return when input may have been sent that the proxy has read at this time."""
+        if read_at > self.awake_until:
+            return self._awake_at
+        return min(read_at, self._stalled_at) if read_at < self.awake_from else read_at
 
     def note_set_up(self, database: int, is_failure: bool, now: float) -> None:
         """Record how a command that sets a connection up has ended."""
@@ -83,7 +93,8 @@ class RemoteClient:
 
     def __init__(self, outage: Outage, state: ConnectionState, replies: Replies) -> None:
         self.sent_at = 0.0
-        """When the client last sent anything."""
+        """When the client last sent anything, apart from input while it waited for a reply."""
+        self._awaits_reply = False
         self.answered_at = 0.0
         """When one of its commands last finished."""
         self.has_left = False
@@ -104,6 +115,8 @@ class RemoteClient:
         """The fingerprints of the finished writes of an unfinished pipeline, which a resend repeats too."""
         self._late: list[int] | None = None
         """Those of the last pipeline, if its last reply was so late that the client may have timed out."""
+        self.has_late_end = False
+        """True if that reply was followed only by commands without a call, such as QUIT."""
         self.resends = outage.resends
         self._returns_until = outage.worker_failed_at + RETURN_SECONDS
         self.departure: Departure | None = None
@@ -155,8 +168,11 @@ class RemoteClient:
 
     def note_input(self, now: float, size: int, is_cut: bool) -> None:
         """Record that the client has sent something. With `is_cut` it ends inside a command."""
-        self.sent_at = now
+        if not (self._awaits_reply and self._replies.due):
+            self.sent_at = now
+        self._awaits_reply = True
         self._late = None
+        self.has_late_end = False
         self.is_returning = now < self._returns_until
         if not (self._continues_until or is_cut or size >= PART_BYTES_MIN):
             return
@@ -180,6 +196,7 @@ class RemoteClient:
         if self.resends.writes and call.wait is None:
             self.resends.note_wait(self.sent_at, now)
         self.answered_at = now
+        self._awaits_reply = False
         if call.error is not None and has_failed(call) and not self.is_dismissed:
             self._note_failed(call, now)
         has_more = has_queued or len(self._replies.due) > 0
@@ -199,8 +216,17 @@ class RemoteClient:
         self._served_by = inf
         return not (has_failed(call) or is_resent or is_late)
 
+    def note_end_without_call(self, now: float) -> None:
+        """Record that the commands behind a write are answered, and that the last needed no node."""
+        self.is_behind_write = False
+        if self.answered and not self.has_left and self.has_waited(now):
+            self._late = list(self.answered)
+            self.has_late_end = True
+        if not self._continues_until:
+            self.answered.clear()
+
     def has_waited(self, now: float) -> bool:
-        """Tell whether the client may have timed out since its last input."""
+        """Tell whether the client may have timed out."""
         outage = self._outage
         sent_at = self.sent_at
         return now >= sent_at + WAITED_SECONDS or not outage.awake_from <= sent_at <= outage.awake_until
@@ -297,23 +323,16 @@ class RemoteClient:
         while self.answered:
             self.resends.abandon(departure, self.answered.popleft(), None, now)
 
-    @property
-    def ends_late_without_call(self) -> bool:
-        """Tell whether a write's reply was late, and only commands such as QUIT followed it."""
-        if not self.answered or self._late is not None or self.has_left or self._replies.due:
-            return False
-        return self.has_waited(self.answered_at)
-
     def may_have_timed_out(self, now: float, timeout_min: float) -> bool:
         """Tell whether a client that leaves now may have timed out just as the reply to a write arrived."""
-        if not (self._late or self.ends_late_without_call) or self.answered_at < self.sent_at + timeout_min:
+        if not self._late or self.answered_at < self._outage.earliest_sending(self.sent_at) + timeout_min:
             return False
         return now < self.answered_at + BACKOFF_SECONDS
 
     def expect_resend_if(self, is_unread: Callable[[], bool], now: float) -> None:
         """Note that such a client has left. It sends its pipeline again if it has not read that reply."""
         departure = self.resends.depart(now, is_unread)
-        for fingerprint in self._late or self.answered:
+        for fingerprint in self._late or ():
             self.resends.abandon(departure, fingerprint, None, now)
         self._late = None
 

@@ -103,7 +103,7 @@ class TransactionCommands:
             return self._run_singly(transaction, refusal, [])
         if has_failed(call) or (call.error is not None and call.before):
             self._pipeline.end()  # the client can't tell whether it is inside a transaction
-            return [last_reply(call)]
+            return transaction.take_errors(last_reply(call))  # a library would resend a cut pipeline
         replies = transaction.take_replies(call)
         if transaction.is_discarded:
             self.open = None
