@@ -133,6 +133,7 @@ def test_a_send_whose_reply_is_lost_is_not_repeated_and_says_so(network, direct,
     assert direct.llen(name) == 1
 
 
+@pytest.mark.patches
 def test_the_session_of_a_sender_outlasts_its_default_timeout(node, name, monkeypatch):
     import kombu
 
