@@ -112,6 +112,7 @@ def test_a_client_that_vanishes_in_the_middle_does_not_disturb_other_clients(sha
     connection.close()
 
 
+@pytest.mark.extra
 @pytest.mark.needs("/proc")
 def test_a_client_that_never_reads_costs_bounded_memory(shared_cluster):
     """Pipelined GETs of a large value would be gigabytes of replies."""

@@ -33,6 +33,7 @@ def test_info_role_and_hello_of_a_follower_become_those_of_a_primary():
                     assert client.pipeline(False).echo(text).info("server").execute()[0] == text
 
 
+@pytest.mark.extra
 def test_a_client_that_begins_with_hello_is_connected_to_the_leader():
     def role_of_its_node():
         with redis.Redis("127.0.0.1", proxy.port, protocol=3) as client:

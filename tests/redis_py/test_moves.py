@@ -175,6 +175,7 @@ def test_a_monitor_goes_on(cluster, url):
         assert any(one["command"] == "ECHO seen" for one in monitor.listen())
 
 
+@pytest.mark.extra
 def test_a_subscriber_without_any_server_gets_an_error(redis_clock):
     with LocalCluster(1) as cluster, Redis(host=cluster.servers[0], socket_timeout=1) as client:
         messages = client.pubsub()

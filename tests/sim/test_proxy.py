@@ -72,6 +72,7 @@ def test_the_flag_chooses_the_plan_and_a_report_repeats_it(monkeypatch):
     assert "again: balsadb sim --seed 42 --proxy" in done.output
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "ports", [{"flawless": True}, {"untagged_ports": (1,)}, {"old_ports": (1,)}], ids=str

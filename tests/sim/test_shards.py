@@ -34,6 +34,7 @@ def test_searches_equal_the_documents_across_a_split():
     assert outcome.searches["searches checked"] > 0
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("seed", few([26, 39, *range(100, 118)], 2))
 def test_a_database_is_spread_and_its_clients_follow(seed):
     outcome, world = run_seed(seed, draw_for_spreads(seed))

@@ -60,6 +60,7 @@ def with_pages() -> Upgraded:
     return ours
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize("cause", [KEY_TOO_LONG, OVER_BUDGET, SHORT_REPLIES], ids=["key", "entry", "reply"])
 def test_a_command_that_meets_a_limit_changes_nothing(cause: ErrorReply) -> None:

@@ -32,6 +32,7 @@ def test_documents_and_searches_take_their_steps():
     assert measure_again(TRANSPARENT, ADDED) == ADDED
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize("level", AGREED)
 def test_scripts_take_the_steps_of_their_feature_level(level):

@@ -108,6 +108,7 @@ def test_a_long_text_is_read_in_pieces(unit):
     assert len(pauses) > 40
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "plane", [0, 1, *[pytest.param(plane, marks=pytest.mark.long) for plane in range(2, code_points.PLANES)]]

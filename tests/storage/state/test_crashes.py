@@ -101,6 +101,7 @@ def left_behind(path: str) -> int:
 WAYS = {"SIGKILL": -signal.SIGKILL, "os._exit": 3, "exception": 1, "exit": 4, "close": 4}
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("step", ["between slices", "built", "written"])
 def test_a_process_that_ends_at_any_step_leaves_exactly_one_whole_checkpoint(tmp_path, step, way):
@@ -141,6 +142,7 @@ while True:
 """
 
 
+@pytest.mark.extra
 @pytest.mark.parametrize("way", ["SIGKILL", "os._exit", "SIGINT"])
 @pytest.mark.parametrize("seconds", ["0.0", "0.03", "0.1"])
 def test_a_process_that_ends_at_any_moment_leaves_one_whole_checkpoint(tmp_path, way, seconds):

@@ -278,6 +278,7 @@ WEAKNESSES = {
 }
 
 
+@pytest.mark.extra
 @pytest.mark.slow
 @pytest.mark.parametrize("weakness", WEAKNESSES)
 def test_a_check_left_out_on_purpose_is_found(weakness, lives, tmp_path):
