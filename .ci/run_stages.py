@@ -67,14 +67,12 @@ def file_name(stage: str) -> str:
 
 
 @contextmanager
-def stops_left_to(process: subprocess.Popen[bytes]) -> Iterator[list[int]]:
-    """Let Ctrl-C and SIGTERM end a process instead of this one. Yields a list of the signals that came."""
+def noted_stops() -> Iterator[list[int]]:
+    """Keep Ctrl-C and SIGTERM from ending this process. Yields a list of the signals that came."""
     stops: list[int] = []
 
     def stop(number: int, _frame: object) -> None:
         stops.append(number)
-        if number == signal.SIGTERM:  # the terminal has sent Ctrl-C to the process too
-            process.terminate()
 
     heeded = [one for one in (signal.SIGINT, signal.SIGTERM) if signal.getsignal(one) != signal.SIG_IGN]
     before = {number: signal.signal(number, stop) for number in heeded}
@@ -91,13 +89,16 @@ def run(stage: str, log: Path) -> Result:
     began = time.monotonic()
     command = [os.environ.get("MAKE", "make"), "--no-print-directory", *shlex.split(stage)]
     # A file and not a pipe, which a process that a failed test has left behind would keep open.
-    with open(log, "wb") as output, open(log, "rb") as written:
+    with open(log, "wb") as output, open(log, "rb") as written, noted_stops() as stops:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-        with stops_left_to(process) as stops:
-            while process.poll() is None:
-                time.sleep(0.1)
-                sys.stdout.buffer.write(written.read())
-                sys.stdout.flush()
+        passed_on = 0
+        while process.poll() is None:
+            time.sleep(0.1)
+            if stops.count(signal.SIGTERM) > passed_on:  # the terminal sends Ctrl-C to the stage itself
+                passed_on += 1
+                process.terminate()
+            sys.stdout.buffer.write(written.read())
+            sys.stdout.flush()
         sys.stdout.buffer.write(written.read())
     status = INTERRUPTED if stops else FAILED if process.returncode else PASSED
     return Result(status, time.monotonic() - began)
