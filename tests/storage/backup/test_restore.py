@@ -140,7 +140,9 @@ def test_users_and_libraries_come_back(tmp_path):
     store.close()
 
 
-@pytest.mark.parametrize(("level", "records", "state"), [(0, 2, 3), (3, 3, 6), (4, 4, 7)])
+@pytest.mark.parametrize(
+    ("level", "records", "state"), [(0, 2, 3), (3, 3, 6), (4, 4, 7), (5, 5, 8), (6, 6, 9), (7, 7, 10)]
+)
 def test_backup_and_state_have_the_oldest_version_that_knows_their_level(tmp_path, level, records, state):
     make_state(tmp_path / "state", RECORDS, metadata(len(RECORDS), level=level))
     store = StateStore(str(tmp_path / "state"), read_only=True)

@@ -31,15 +31,23 @@ TRANSPARENT: Final = 5
 cluster can have shards, and there are JSON documents and search indexes."""
 LENIENT: Final = 6
 """Feature level 6: a script's garbage does not count towards its memory, and RESTORE reads newer JSON."""
-AGREED: Final = (TYPES, ROBUST, TRANSPARENT, LENIENT)
+SOUND: Final = 7
+"""Feature level 7: no two keys share pages."""
+AGREED: Final = (TYPES, ROBUST, TRANSPARENT, LENIENT, SOUND)
 """The feature levels that a leader can raise its cluster to once all members support them, ascending."""
-NEWEST: Final = LENIENT
+NEWEST: Final = SOUND
 """The highest level that this version supports."""
 HELD_FROM: Final = TRANSPARENT
 """A cluster at this level or above stays there until its upgrade is finished. A lower one rises by itself.
 
 No later release may raise this: a cluster may never finish, and must still be able to go back."""
-FIRST_RELEASES: Final = {TYPES: "0.3.0", ROBUST: "0.4.0", TRANSPARENT: "0.5.0", LENIENT: "0.6.0"}
+FIRST_RELEASES: Final = {
+    TYPES: "0.3.0",
+    ROBUST: "0.4.0",
+    TRANSPARENT: "0.5.0",
+    LENIENT: "0.6.0",
+    SOUND: "0.7.0",
+}
 """The oldest release that supports each level."""
 UNSHARED: Final = NEWEST + 1
 """A pseudo feature level for node-local commands, such as SLOWLOG, that even members at the newest level may
@@ -175,6 +183,9 @@ class Features:
         self.inline_bytes = self.newest_limits.inline_bytes if level >= LENIENT else ALL_INLINE
         """A longer value is stored apart from its key, and a new expiry time adds only its length to the
         checksum."""
+
+        self.own_pages = level >= SOUND
+        """A collection without pages has no id, so it never shares pages with a copy."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 

@@ -29,9 +29,11 @@ _DEADLINE_MS: Final = 3
 StringRecord: TypeAlias = tuple[bytes, int, int] | tuple[bytes, int, int, int]
 """The record of a string."""
 
-RECORDS_VERSION: Final = 6
+RECORDS_VERSION: Final = 7
 """Newest version of the record format. A backup's format depends only on this, not on
 `metadata.STATE_VERSION`."""
+RECORDS_VERSION_WITHOUT_SOUND: Final = 6
+"""The record format version until the cluster reaches `features.SOUND`. It has the newest layout."""
 RECORDS_VERSION_WITHOUT_LENIENT: Final = 5
 """The record format version until the cluster reaches `features.LENIENT`. It has the newest layout."""
 RECORDS_VERSION_WITHOUT_TRANSPARENT: Final = 4

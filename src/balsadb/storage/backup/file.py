@@ -25,13 +25,14 @@ import msgspec
 
 from balsadb.errors import DataError, LocalFault, StorageError
 from balsadb.kv.protocol.event_classes import KNOWN_CLASSES
-from balsadb.kv.protocol.features import LENIENT, ROBUST, TRANSPARENT, features_at
+from balsadb.kv.protocol.features import LENIENT, ROBUST, SOUND, TRANSPARENT, features_at
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.state.cluster_settings import ClusterSettings, are_valid
 from balsadb.kv.store.records import (
     RECORDS_VERSION,
     RECORDS_VERSION_WITHOUT_LENIENT,
     RECORDS_VERSION_WITHOUT_ROBUST,
+    RECORDS_VERSION_WITHOUT_SOUND,
     RECORDS_VERSION_WITHOUT_TRANSPARENT,
     RECORDS_VERSION_WITHOUT_TYPES,
     decode_record,
@@ -198,8 +199,10 @@ def _records_version(level: int) -> int:
 
     A release rejects a backup with a version that it does not know.
     """
+    if level >= LENIENT:
+        return RECORDS_VERSION if level >= SOUND else RECORDS_VERSION_WITHOUT_SOUND
     if level >= TRANSPARENT:
-        return RECORDS_VERSION if level >= LENIENT else RECORDS_VERSION_WITHOUT_LENIENT
+        return RECORDS_VERSION_WITHOUT_LENIENT
     if level >= ROBUST:
         return RECORDS_VERSION_WITHOUT_TRANSPARENT
     return RECORDS_VERSION_WITHOUT_ROBUST if level else RECORDS_VERSION_WITHOUT_TYPES
