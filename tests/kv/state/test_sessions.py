@@ -289,6 +289,14 @@ class TestOnce:
         problem = "-ERR sequence numbers and acknowledgements are integers from 1 on"
         assert timed.do(f"ONCE {id} {numbers} INCR k") == problem
 
+    @pytest.mark.parametrize("restarts", [False, True])
+    def test_a_refused_command_has_no_effect_on_the_next(self, timed, restarts):
+        id = timed.open()
+        assert timed.do(f"ONCE {id} 1! 1! INCR k").startswith("-ERR sequence numbers")
+        if restarts:
+            timed = Timed(reborn(timed.machine))
+        assert timed.do(f"ONCE {id} 1 1! INCR k") == 1
+
     def test_sessions_inside_a_transaction_are_refused(self, timed):
         id = timed.open()
         inside = "-ERR Command not allowed inside a transaction"

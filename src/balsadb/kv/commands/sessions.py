@@ -57,14 +57,12 @@ def run_once(space: Keyspace, header: list[bytes], checksum: bytes, run: Callabl
     sessions = space.state.sessions
     sequence = sequence_number(header[2])
     ack_word = header[3]
-    if ack_word != sessions.ack_word:
-        sessions.ack_word = ack_word
-        sessions.ack = sequence if ack_word == header[2] else sequence_number(ack_word.removesuffix(LAST))
-    if not sequence or not sessions.ack:
+    ack = sequence if ack_word == header[2] else sequence_number(ack_word.removesuffix(LAST))
+    if not sequence or not ack:
         return BAD_SEQUENCE
     keeps_all = space.features.kept_replies
     position = space.position
-    found = sessions.attempt(header[1], sequence, sessions.ack, (space.index, position), keeps_all)
+    found = sessions.attempt(header[1], sequence, ack, (space.index, position), keeps_all)
     if not isinstance(found, Session):
         if isinstance(found, CommandRecord):
             return found.repeat(checksum or checksum_of(header[HEADER_ARGUMENTS:]))

@@ -192,9 +192,6 @@ class Sessions:
         self._latest: Session | None = None
         """The session that the current entry has renewed last. It is alive, at the end of its queue, and in
         no checkpoint."""
-        self.ack_word = b""
-        self.ack = 0
-        """The `ack` argument of the latest ONCE, and its value, which a pipeline's commands share."""
         self._quiet_until_ms = _NEVER
         """Lower bound of the next session expiry. Activity and new terms only postpone expiry."""
         self.bytes = 0
