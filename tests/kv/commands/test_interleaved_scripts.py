@@ -62,7 +62,7 @@ class Job:
 
 
 def long_read(fed: Fed, argv: list[bytes], before: Callable[[], object] = list) -> Job:
-    view = fed.machine._space.make_reader()
+    view = fed.machine._space.make_reader(0)
     view.state = view.state.for_view()
     view.meter = WorkMeter()
     before()

@@ -354,6 +354,7 @@ def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
         # No dry run for commands such as ONCE, whose session changes can't be discarded (rule S4).
         return None
     inner = space.within(_Resident(space.store))
+    inner.seeds = None  # with new random numbers, each repetition would find another page missing
     inner.meter = WorkMeter(_give_up, READ_DRY_RUN_UNITS if command.kind is Kind.READ else DRY_RUN_UNITS)
     if command.group == b"scripting":  # a dry run must not change the script cache (rule S4)
         inner.change_state(scripts=space.state.scripts.for_trial())

@@ -115,12 +115,13 @@ class StateMachine:
         metadata: StateMetadata | None = None,
         cache_bytes_max: int = CACHE_BYTES_MAX,
         presence: ExistenceFilter | None = None,
+        read_seed: int = 0,
     ) -> None:
         """Start from the state in `base` and `metadata`, or empty.
 
         `members` are the initial members of the cluster (rule P5); a stored membership overrides them.
         `cache_bytes_max` is the size of the read cache, and `presence` is the store's filter of keys known to
-        be on disk.
+        be on disk. `read_seed` makes the random results of reads differ from those of other nodes.
         """
         self.applied_index = 0
         """Log index of the last entry applied; 0 before the first."""
@@ -144,7 +145,7 @@ class StateMachine:
         """The users against which clients authenticate. `roll_back` does not revert them."""
         self._history = ChangeFeed()
         self._space = space = Keyspace(self.store, SharedState(self.users, history=self._history), run_inside)
-        self._reader = reader = space.make_reader()
+        self._reader = reader = space.make_reader(read_seed)
         self.execution = Execution(space, reader)
         self._expiring: tuple[active_expiry.Expiring, ...] = (
             space.state.sessions,

@@ -38,13 +38,12 @@ class ReadView:
 
     def __init__(self, live: Keyspace) -> None:
         self.store = StoreView(live.store)
-        space = Keyspace(self.store, live.state.for_view(), live.inside, True)
+        space = Keyspace(self.store, live.state.for_view(), live.inside, True, live.seeds)
         space.features.newest_limits = live.features.newest_limits
         space.features.set_level(live.features.level)
         space.databases = live.databases.copy()
         space.index = live.index
         space.position = live.position
-        space.read_seed = live.read_seed
         space.pass_time(live.log_time_ms, live.has_overdue)
         if live.has_overdue and live.databases.has_index:
             self.store.due = live.store.deadlines.all_due(live.log_time_ms)

@@ -116,16 +116,6 @@ def _check_watched(space: Keyspace, watched: list[bytes], commands: list[list[by
     return None
 
 
-def _drawing(handler: Handler) -> Handler:
-    """Wrap a handler that may draw random numbers, so that each call outside the log gets a new seed."""
-
-    def run(space: Keyspace, argv: list[bytes]) -> Reply:
-        space.read_seed += 1
-        return handler(space, argv)
-
-    return run
-
-
 def _without_uses(handler: Handler) -> Handler:
     """Make OBJECT FREQ return the error that `redis-cli --hotkeys` expects when accesses are not counted.
 
@@ -142,10 +132,6 @@ def _without_uses(handler: Handler) -> Handler:
 
 READS[b"MEMORY"] = READS[b"memory"] = memory.unlogged_memory, *READS[b"MEMORY"][1:]
 READS[b"OBJECT"] = READS[b"object"] = _without_uses(READS[b"OBJECT"][0]), *READS[b"OBJECT"][1:]
-for _name in (b"HRANDFIELD", b"SRANDMEMBER", b"ZRANDMEMBER", b"EVAL_RO", b"EVALSHA_RO", b"FCALL_RO"):
-    if _name in READS:
-        _handler, _least, _most = READS[_name]
-        READS[_name] = READS[_name.lower()] = _drawing(_handler), _least, _most
 READS[RUN_AS] = _read_as, HEADER_ARGUMENTS + 1, ANY_COUNT
 READS[EXEC_READ] = _read_wrapped_transaction, 2, ANY_COUNT
 

@@ -33,7 +33,6 @@ def _count(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _random_key(space: Keyspace, argv: list[bytes]) -> Reply:
-    space.read_seed += 1
     return key_scans.random_key(space, [b"", space.rng().draw().to_bytes(8, "big")])
 
 

@@ -94,8 +94,8 @@ class Keyspace(RecordSpace):
         "inside",
         "observed",
         "origin",
-        "read_seed",
         "scripting",
+        "seeds",
         "sizes",
         "spent",
         "spent_max",
@@ -109,6 +109,7 @@ class Keyspace(RecordSpace):
         state: SharedState,
         inside: Callable[[Keyspace, list[bytes], ErrorReply], Reply],
         is_reader: bool = False,
+        seeds: Rng | None = None,
     ) -> None:
         super().__init__(records, is_reader)
         self.state = state
@@ -123,8 +124,8 @@ class Keyspace(RecordSpace):
         """0 outside scripts, 1 while a read-only script runs, and 2 while any other script runs."""
         self.caller: AccountView | None = None
         """The ACL user of the running command; None for `default`, which has all permissions (rule S7)."""
-        self.read_seed = 0
-        """Extra random seed, so that successive reads outside the log differ. 0 for commands in the log."""
+        self.seeds = seeds
+        """Seeds the reads outside the log. A node's reader and views share it; None for logged commands."""
         self.spent = 0
         """Bytes of writes and replies that the current entry has charged to its write budget (rule S5)."""
         self.spent_max = self.limits.change_bytes
@@ -145,9 +146,9 @@ class Keyspace(RecordSpace):
         """Set fields of `state`."""
         self.state = dataclasses.replace(self.state, **fields)
 
-    def make_reader(self) -> Keyspace:
+    def make_reader(self, seed: int) -> Keyspace:
         """Return a keyspace on the same data that can't change it, nor this one's checksum or budgets."""
-        reader = Keyspace(self.records, self.state, self.inside, True)
+        reader = Keyspace(self.records, self.state, self.inside, True, Rng(seed))
         reader.features = self.features
         reader.databases = self.databases
         reader.meter = self.meter
@@ -195,7 +196,7 @@ class Keyspace(RecordSpace):
         self.scripting = self.looked = self.spent = 0
         self.steps = 0
         self.pass_time(outer.log_time_ms, outer._overdue)
-        self.now_ms, self.read_seed = outer.now_ms, outer.read_seed  # for a script that runs as a read
+        self.now_ms, self.seeds = outer.now_ms, outer.seeds  # for a script that runs as a read
 
     def commit(self) -> None:
         """Apply the writes of the current transaction. A reader keeps only which keys were read."""
@@ -582,7 +583,7 @@ class Keyspace(RecordSpace):
 
     def rng(self) -> Rng:
         """Return a random generator for the running command; a logged one gets the same on all replicas."""
-        return Rng(self.index, self.position, self.read_seed)
+        return Rng(self.index, self.position, 0 if self.seeds is None else self.seeds.draw())
 
     # ---------------------------------------------------------------- databases
 

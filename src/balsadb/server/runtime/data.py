@@ -186,7 +186,9 @@ class NodeData:
             eviction_bytes_max=config.cache_bytes // 2,
         )
         presence = ExistenceFilter(config.presence_bytes, secrets.token_bytes(16))
-        machine = StateMachine(ever, self.store, state, config.record_cache_bytes, presence)
+        machine = StateMachine(
+            ever, self.store, state, config.record_cache_bytes, presence, read_seed=secrets.randbits(64)
+        )
         machine.state.search_cache.bytes_max = config.vector_cache_bytes
         machine.state.search_cache.files = self.search_files
         return Replica(

@@ -1,0 +1,53 @@
+"""Each read outside the log draws new random numbers, wherever it runs, and changes none of a write."""
+
+from __future__ import annotations
+
+import pytest
+
+from balsadb.kv.apply.machine import StateMachine
+from kv.conftest import Fed, at_level, plain, words
+
+ITEMS = [b"%d" % number for number in range(200)]
+PAIRS = [word for item in ITEMS for word in (item, item)]
+READS = [
+    "SRANDMEMBER set 20",
+    "HRANDFIELD hash -20",
+    "ZRANDMEMBER sorted 20",
+    "EVAL_RO return{math.random(1e9),math.random(1e9)} 0",
+    "EVAL_RO return(redis.call('SRANDMEMBER','set',20)) 0",
+    "EVAL_RO return(function(r)return{r'RANDOMKEY',r'RANDOMKEY',r'RANDOMKEY'}end)(redis.call) 0",
+]
+
+
+def filled(read_seed: int = 0) -> Fed:
+    fed = Fed()
+    fed.machine = at_level(StateMachine([1, 2, 3], read_seed=read_seed))
+    fed.batch(
+        [b"SADD", b"set", *ITEMS],
+        [b"HSET", b"hash", *PAIRS],
+        [b"ZADD", b"sorted", *PAIRS],
+        [b"MSET", *PAIRS],
+    )
+    return fed
+
+
+@pytest.mark.parametrize("read", READS)
+def test_no_two_reads_draw_the_same_sample(read):
+    fed = filled()
+    argv = words(read)
+    views = [fed.machine.open_view() for _ in range(2)]
+    samples = fed.batch("PING", reads=[(1, read), (1, read)])[1:]
+    for _ in range(2):
+        samples.append(fed.read(read))
+        samples += plain(fed.machine.read_transaction([argv, argv]))
+        for view in *views, fed.machine.open_view():
+            samples.append(plain(view.read(argv)))
+            samples += plain(view.read_transaction([argv, argv]))
+    assert all(isinstance(sample, list) for sample in samples)
+    assert len(set(map(repr, samples))) == len(samples) == 26
+
+
+def test_nodes_draw_different_samples_but_pop_the_same():
+    one, other = filled(1), filled(2)
+    assert one.read(READS[0]) != other.read(READS[0])
+    assert one.batch("SPOP set 20", reads=[(0, READS[0])])[1] == other.do("SPOP set 20")
