@@ -10,7 +10,7 @@ import random
 
 import msgspec
 
-from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
+from balsadb.kv.protocol.features import LENIENT, NEWEST, TRANSPARENT
 
 DRIFT_MAX = 0.07
 """A slow clock and a fast one then differ by the 15 % that leases allow for."""
@@ -273,7 +273,7 @@ def draw_for_searches(seed: int) -> FaultPlan:
     return FaultPlan(
         searches=True,
         proxy_only=True,
-        level=rng.choice((TRANSPARENT, NEWEST)),
+        level=rng.choice((TRANSPARENT, LENIENT if seed % 2 else NEWEST)),
         nodes=nodes,
         election_ticks=20,
         partitions=rng.choice((0.0, 10.0)),
