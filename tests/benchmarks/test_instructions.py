@@ -36,11 +36,6 @@ def test_a_load_may_be_5_percent_worse_than_the_release_or_than_its_best(ours, b
     assert judge({"a": ours}, {"a": 100}, best) is is_met
 
 
-def test_a_pipelined_put_must_cost_a_fifth_less_than_in_0_5_0():
-    allowed = 0.8 if LAST == "0.5.0" else instructions.TOLERANCE
-    assert not judge({PIPELINED_PUT: allowed + 0.001}, {PIPELINED_PUT: 1}, BEST["ratios"])
-
-
 def test_a_commit_is_counted_once_for_the_same_loads(tmp_path, monkeypatch):
     numbers = iter([1, 2])
     monkeypatch.setattr(instructions, "CACHE", tmp_path)

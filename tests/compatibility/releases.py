@@ -9,7 +9,13 @@ from pathlib import Path
 from installed import lacks, require, unpack
 
 ROOT = Path(__file__).parents[2]
-RELEASES = {"0.1.0": "fa77618", "0.3.0": "c6a62b18", "0.4.0": "5e8db8bb", "0.5.0": "30176924"}
+RELEASES = {
+    "0.1.0": "fa77618",
+    "0.3.0": "c6a62b18",
+    "0.4.0": "5e8db8bb",
+    "0.5.0": "30176924",
+    "0.6.0": "d1159cd7",
+}
 """The commit of each, oldest first."""
 LAST = list(RELEASES)[-1]
 LAST_WITHOUT_FINISH = "0.4.0"

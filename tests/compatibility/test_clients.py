@@ -1,4 +1,4 @@
-"""Today's clients work with nodes of 0.4.0 and of the last release, and their clients with today's nodes."""
+"""Today's clients work with nodes of 0.4.0 and later releases, and their clients with today's nodes."""
 
 from __future__ import annotations
 
@@ -107,7 +107,10 @@ def run_the_program(clients: Path, server: str) -> None:
     assert (done.stderr, done.stdout) == ("", "[2] (b'jobs', b'one') None b'out'\n")
 
 
-@pytest.mark.parametrize("version", [pytest.param("0.4.0", marks=pytest.mark.extra), LAST])
+@pytest.mark.parametrize(
+    "version",
+    [pytest.param("0.4.0", marks=pytest.mark.extra), pytest.param("0.5.0", marks=pytest.mark.long), LAST],
+)
 def test_the_clients_of_the_release_work_with_todays_node(version, tmp_path):
     clients = sources(version, tmp_path)
     with LocalCluster(1) as cluster:
@@ -115,8 +118,9 @@ def test_the_clients_of_the_release_work_with_todays_node(version, tmp_path):
 
 
 @pytest.mark.extra
-def test_todays_clients_and_proxy_work_with_a_node_of_the_last_release(tmp_path):
-    command = serve_of(sources(LAST, tmp_path))
+@pytest.mark.parametrize("version", [pytest.param("0.5.0", marks=pytest.mark.long), LAST])
+def test_todays_clients_and_proxy_work_with_a_node_of_the_release(version, tmp_path):
+    command = serve_of(sources(version, tmp_path))
     with LocalCluster(1, command=command) as cluster, local_proxy(cluster.servers) as proxy:
         run_the_program(Path(balsadb.__file__).parents[1], cluster.servers[0])
         port = int(cluster.servers[0].rpartition(":")[2])

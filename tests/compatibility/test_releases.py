@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -46,12 +48,13 @@ def test_our_own_commands_name_the_first_release_that_had_them():
         assert since == next((one for one in lists if f"redis {name}(" in lists[one]), __version__), name
 
 
-def test_a_command_that_level_5_lacks_is_unknown_there():
-    listed = (HERE / "surfaces" / "0.5.0.txt").read_text()
+@pytest.mark.parametrize(("version", "level"), [("0.5.0", 5), ("0.6.0", 6)])
+def test_a_command_that_a_release_lacks_is_unknown_at_its_level(version, level):
+    listed = (HERE / "surfaces" / f"{version}.txt").read_text()
     known = [
         name
         for name, one in COMMANDS.items()
-        if not one.is_internal and Users().may(None, [name, b"HELP"], 5) is not None
+        if not one.is_internal and Users().may(None, [name, b"HELP"], level) is not None
     ]
     assert [name for name in known if f"redis {name.decode()}(" not in listed] == []
 
@@ -73,6 +76,16 @@ def test_the_step_counts_of_a_release_are_unchanged(version, level, tmp_path):
     file = f"tests/kv/steps/level_{level}.txt"
     sources(version, tmp_path, file)
     assert set((tmp_path / file).read_text().splitlines()) <= set((ROOT / file).read_text().splitlines())
+
+
+@pytest.mark.extra
+def test_the_step_counts_of_level_6_are_those_of_0_6_0(tmp_path):
+    """That release has no file of them, so its code measures them."""
+    meter = "tests/kv/script_steps.py"
+    environment = os.environ | {"PYTHONPATH": str(sources("0.6.0", tmp_path, meter))}
+    pinned = (ROOT / "tests/kv/steps/level_6.txt").read_text()
+    words = [sys.executable, "-P", tmp_path / meter, "6"]
+    assert subprocess.check_output(words, input=pinned, env=environment, text=True) == pinned
 
 
 @pytest.mark.parametrize("is_clone", [True, False])

@@ -213,14 +213,21 @@ def test_the_release_opens_what_this_version_has_written_beside_it(release, tmp_
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", ["0.4.0"])
-def test_the_release_refuses_the_data_and_the_backup_of_level_5(release, tmp_path):
-    fixture = Path(__file__).parent / "v0.5.0"
+@pytest.mark.parametrize(
+    ("version", "later", "state", "records"), [("0.4.0", "v0.5.0", 7, 4), ("0.6.0", "level-7", 9, 6)]
+)
+def test_the_release_refuses_the_data_and_the_backup_of_the_next_level(
+    release, later, state, records, tmp_path
+):
+    fixture = Path(__file__).parent / later
     unpack(fixture / "node.tar.xz", tmp_path)
     start = f"import sys; sys.path.insert(0, {str(release)!r}); from balsadb.cli.main import main; main()"
     for words, said in (
-        (["inspect", tmp_path / "data"], "has version 8 and this BalsaDB reads version 7"),
-        (["backup", "--verify", fixture / "backup.balsa"], "have version 5, and this program knows 4"),
+        (["inspect", tmp_path / "data"], f"has version {state + 1} and this BalsaDB reads version {state}"),
+        (
+            ["backup", "--verify", fixture / "backup.balsa"],
+            f"have version {records + 1}, and this program knows {records}",
+        ),
     ):
         done = subprocess.run([sys.executable, "-P", "-c", start, *words], capture_output=True, check=False)
         assert done.returncode

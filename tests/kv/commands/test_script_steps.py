@@ -2,8 +2,8 @@
 
 `steps/level_3.txt` has the numbers of release 0.3.0, `steps/level_4.txt` those of 0.4.0, and
 `steps/level_5.txt` those of the commands that 0.5.0 has added. The numbers of a released level never change.
-Level 5 also has those of level 4, and runs the two commands that it refused. Level 6 has those of 5,
-except in the commands of search.
+Level 5 also has those of level 4, and runs the two commands that it refused. Later levels have those of 5,
+except in the commands of search: `steps/level_6.txt` has the numbers of 0.6.0 for the cases of level 5.
 """
 
 from __future__ import annotations
@@ -14,22 +14,26 @@ from pathlib import Path
 import pytest
 
 from balsadb.kv.commands.scripting import DIRECT
-from balsadb.kv.protocol.features import AGREED, ROBUST, TRANSPARENT, TYPES
+from balsadb.kv.protocol.features import AGREED, LENIENT, NEWEST, ROBUST, TRANSPARENT, TYPES
 from balsadb.kv.types import btree
 from kv.script_steps import Meter, measure_again
 
+STEPS = Path(__file__).parents[1] / "steps"
+
 
 def golden(level: int) -> list[str]:
-    return (Path(__file__).parents[1] / "steps" / f"level_{min(level, ROBUST)}.txt").read_text().splitlines()
+    return (STEPS / f"level_{min(level, ROBUST)}.txt").read_text().splitlines()
 
 
-ADDED = (Path(__file__).parents[1] / "steps" / "level_5.txt").read_text().splitlines()
-"""The commands that level 5 has added."""
+def added(level: int) -> list[str]:
+    """Return the lines of the commands that level 5 has added."""
+    return (STEPS / f"level_{min(level, LENIENT)}.txt").read_text().splitlines()
 
 
 @pytest.mark.slow
-def test_documents_and_searches_take_their_steps():
-    assert measure_again(TRANSPARENT, ADDED) == ADDED
+@pytest.mark.parametrize("level", range(TRANSPARENT, NEWEST + 1))
+def test_documents_and_searches_take_their_steps(level):
+    assert measure_again(level, added(level)) == added(level)
 
 
 @pytest.mark.extra
@@ -43,7 +47,7 @@ def test_scripts_take_the_steps_of_their_feature_level(level):
 
 @pytest.mark.parametrize("level", AGREED)
 def test_every_command_of_scripts_has_a_pinned_price(level):
-    pinned = {line.split()[3].encode() for line in golden(level) + ADDED}
+    pinned = {line.split()[3].encode() for line in golden(level) + added(TRANSPARENT)}
     assert {command.name for command in DIRECT.values() if command.level <= level} <= pinned
 
 
