@@ -3,7 +3,7 @@
 While such a script is suspended, the node collects garbage and freezes live objects as usual, so Python would
 never free the script's reference cycles. The heap therefore lists the values that outlive a time slice, and
 empties them when the script has ended. It finds them in the collector's youngest generation, which costs
-other scripts nothing. That relies on one thread running all Lua code.
+other scripts nothing. So no other thread may run Lua code during a time slice, which `TimeSlices` ensures.
 """
 
 from __future__ import annotations

@@ -5,6 +5,7 @@ compiled code too, and only at the points where it calls `suspend`.
 
 A script raises Python's recursion limit, which also guards the decoders against deeply nested input. So the
 increase is undone while the job is suspended. The job can't do that itself: its stack may be too deep.
+All threads share that limit and the garbage collector, so only one job of a process runs at a time.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from collections.abc import Callable
 from greenlet import getcurrent, greenlet
 
 from balsadb.lua.memory.garbage import COLLECTOR
+from balsadb.util.interpreter_lock import INTERPRETER
 
 
 def _serve(job: Callable[[], None]) -> None:
@@ -46,16 +48,18 @@ class TimeSlices:
         worker = self._worker
         if worker is None or worker.dead or worker.parent is not getcurrent():
             worker = self._worker = greenlet(_serve)
-        limit = sys.getrecursionlimit()
-        if worker.switch(job):
-            self._lower_limit(limit)
+        with INTERPRETER:
+            limit = sys.getrecursionlimit()
+            if worker.switch(job):
+                self._lower_limit(limit)
 
     def resume(self) -> None:
         """Continue the suspended job until it ends or is suspended again."""
         assert self._worker is not None
-        limit = self._raise_limit()
-        if self._worker.switch():
-            self._lower_limit(limit)
+        with INTERPRETER:
+            limit = self._raise_limit()
+            if self._worker.switch():
+                self._lower_limit(limit)
 
     def _lower_limit(self, limit: int) -> None:
         self._frames = sys.getrecursionlimit() - limit
@@ -85,5 +89,6 @@ class TimeSlices:
         """Abort a suspended job by unwinding its greenlet, which the garbage collector can't free."""
         worker, self._worker = self._worker, None
         if worker is not None and worker is not getcurrent():
-            self._raise_limit()
-            worker.throw()
+            with INTERPRETER:
+                self._raise_limit()
+                worker.throw()
