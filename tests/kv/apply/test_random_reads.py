@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.features import LENIENT, NEWEST
 from kv.conftest import Fed, at_level, plain, words
 
 ITEMS = [b"%d" % number for number in range(200)]
@@ -19,9 +20,9 @@ READS = [
 ]
 
 
-def filled(read_seed: int = 0) -> Fed:
+def filled(read_seed: int = 0, level: int = NEWEST) -> Fed:
     fed = Fed()
-    fed.machine = at_level(StateMachine([1, 2, 3], read_seed=read_seed))
+    fed.machine = at_level(StateMachine([1, 2, 3], read_seed=read_seed), level)
     fed.batch(
         [b"SADD", b"set", *ITEMS],
         [b"HSET", b"hash", *PAIRS],
@@ -51,3 +52,18 @@ def test_nodes_draw_different_samples_but_pop_the_same():
     one, other = filled(1), filled(2)
     assert one.read(READS[0]) != other.read(READS[0])
     assert one.batch("SPOP set 20", reads=[(0, READS[0])])[1] == other.do("SPOP set 20")
+
+
+@pytest.mark.parametrize("call", ["'SRANDMEMBER','set'", "'HRANDFIELD','hash'", "'RANDOMKEY'"])
+def test_a_logged_script_draws_anew_for_each_command_from_level_7_on(call):
+    script = [
+        b"EVAL",
+        b"local t = {} for i = 1, 20 do t[i] = redis.call(%b) end return t" % call.encode(),
+        b"0",
+    ]
+    one, other = filled(1), filled(2)
+    one.read(READS[4])
+    drawn = one.do(script)
+    assert len(set(drawn)) > 15
+    assert other.do(script) == drawn
+    assert filled(level=LENIENT).do(script) == drawn[:1] * 20

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import gc
 from functools import partial
+from itertools import count
 from typing import Final
 
 from balsadb.kv.commands.arguments import take_integer
@@ -307,6 +308,8 @@ def _run(space: Keyspace, program: Program, argv: list[bytes], reads_only: bool)
     inner = space.begin()
     if ignores_limit:
         inner.full = 0
+    if inner.seeds is None and space.features.draws_in_scripts:
+        inner.seeds = count()
     inner.scripting = READS if reads_only else WRITES
     try:
         return _run_inside(space, inner, program, argv, number)

@@ -186,6 +186,8 @@ class Features:
 
         self.own_pages = level >= SOUND
         """A collection without pages has no id, so it never shares pages with a copy."""
+        self.draws_in_scripts = level >= SOUND
+        """Each random command of a logged script gets new numbers, instead of those of the first."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 

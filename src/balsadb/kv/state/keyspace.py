@@ -9,7 +9,8 @@ nothing may fail.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable
+import itertools
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from balsadb.errors import InvariantError
@@ -109,7 +110,7 @@ class Keyspace(RecordSpace):
         state: SharedState,
         inside: Callable[[Keyspace, list[bytes], ErrorReply], Reply],
         is_reader: bool = False,
-        seeds: Rng | None = None,
+        seeds: Iterator[int] | None = None,
     ) -> None:
         super().__init__(records, is_reader)
         self.state = state
@@ -125,7 +126,8 @@ class Keyspace(RecordSpace):
         self.caller: AccountView | None = None
         """The ACL user of the running command; None for `default`, which has all permissions (rule S7)."""
         self.seeds = seeds
-        """Seeds the reads outside the log. A node's reader and views share it; None for logged commands."""
+        """Tells apart the random draws at one position of the log: those of a node's reader and views, which
+        share it, or those of one logged script. None for other logged commands."""
         self.spent = 0
         """Bytes of writes and replies that the current entry has charged to its write budget (rule S5)."""
         self.spent_max = self.limits.change_bytes
@@ -148,7 +150,7 @@ class Keyspace(RecordSpace):
 
     def make_reader(self, seed: int) -> Keyspace:
         """Return a keyspace on the same data that can't change it, nor this one's checksum or budgets."""
-        reader = Keyspace(self.records, self.state, self.inside, True, Rng(seed))
+        reader = Keyspace(self.records, self.state, self.inside, True, itertools.count(seed))
         reader.features = self.features
         reader.databases = self.databases
         reader.meter = self.meter
@@ -583,7 +585,7 @@ class Keyspace(RecordSpace):
 
     def rng(self) -> Rng:
         """Return a random generator for the running command; a logged one gets the same on all replicas."""
-        return Rng(self.index, self.position, 0 if self.seeds is None else self.seeds.draw())
+        return Rng(self.index, self.position, 0 if self.seeds is None else next(self.seeds))
 
     # ---------------------------------------------------------------- databases
 
