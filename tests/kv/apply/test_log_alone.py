@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import decimal
 import sys
 
 import pytest
@@ -55,6 +56,15 @@ def test_long_numbers_do_not_depend_on_how_many_digits_python_is_set_to_convert(
         assert fed.do([b"EVAL", source, b"0"]) == [7, b"1.844674407371e+19"]
     finally:
         sys.set_int_max_str_digits(before)
+
+
+def test_mathematics_does_not_depend_on_the_decimal_context_of_an_embedding_program():
+    source = b"""return ('%.17g '):rep(8):format(1.5 ^ 0.3, math.exp(709.5), math.log(0.1), math.log10(0.3),
+        math.sinh(0.1), math.cosh(0.1), math.tanh(0.1), math.tanh(1e-9))"""
+    usual = Fed().do([b"EVAL", source, b"0"])
+    assert usual.startswith(b"1.1293469354568555 ")
+    with decimal.localcontext(prec=1, rounding=decimal.ROUND_UP, traps=[decimal.FloatOperation]):
+        assert Fed().do([b"EVAL", source, b"0"]) == usual
 
 
 def test_a_library_that_was_loaded_before_the_upgrade_answers_alike_after_a_restart():

@@ -8,14 +8,24 @@ call takes some tens of microseconds.
 from __future__ import annotations
 
 import math
-from decimal import Context, Decimal
+from decimal import ROUND_HALF_EVEN, Context, Decimal, DivisionByZero, InvalidOperation, Overflow
 from typing import Final
 
 from balsadb.lua.runtime.values import NeedsSlowPath
 
 _DIGITS: Final = 40
 """Decimal working precision. A double has 17 digits, so the final rounding is almost never ambiguous."""
-_CONTEXT: Final = Context(prec=_DIGITS, Emin=-99_999, Emax=99_999)
+_CONTEXT: Final = Context(
+    prec=_DIGITS,
+    rounding=ROUND_HALF_EVEN,
+    Emin=-99_999,
+    Emax=99_999,
+    clamp=0,
+    traps=[DivisionByZero, InvalidOperation, Overflow],
+)
+"""A program that embeds a node may change the default context and that of its thread. So this one inherits
+nothing, and the code avoids what consults the other: operators, `abs`, and `Decimal()` of a float."""
+_exact: Final = Decimal.from_float
 _LN_MAX: Final = 750.0
 """exp(x) overflows a double above this, and underflows to zero below its negative."""
 _SMALL: Final = 1e-8
@@ -42,7 +52,7 @@ def power(base: float, exponent: float) -> float:
     if whole and 0 < exponent <= _WHOLE_MAX:
         top, bottom = base.as_integer_ratio()
         return _quotient(top ** int(exponent), bottom ** int(exponent))
-    logarithm = _CONTEXT.multiply(Decimal(exponent), _CONTEXT.ln(Decimal(abs(base))))
+    logarithm = _CONTEXT.multiply(_exact(exponent), _CONTEXT.ln(_exact(abs(base))))
     result = _exponential(logarithm)
     return -result if base < 0 and exponent % 2 else result
 
@@ -63,25 +73,25 @@ def _quotient(top: int, bottom: int) -> float:
 
 
 def _exponential(value: Decimal) -> float:
-    if abs(value) > _LN_MAX:
+    if value.copy_abs() > _exact(_LN_MAX):
         return math.inf if value > 0 else 0.0
     return float(_CONTEXT.exp(value))
 
 
 def exp(value: float) -> float:
-    return value if value != value else _exponential(Decimal(value))
+    return value if value != value else _exponential(_exact(value))
 
 
 def log(value: float) -> float:
     if value <= 0 or not math.isfinite(value):
         return _log_of_extremes(value)
-    return float(_CONTEXT.ln(Decimal(value)))
+    return float(_CONTEXT.ln(_exact(value)))
 
 
 def log10(value: float) -> float:
     if value <= 0 or not math.isfinite(value):
         return _log_of_extremes(value)
-    return float(_CONTEXT.log10(Decimal(value)))
+    return float(_CONTEXT.log10(_exact(value)))
 
 
 def _log_of_extremes(value: float) -> float:
@@ -91,13 +101,13 @@ def _log_of_extremes(value: float) -> float:
 def sinh(value: float) -> float:
     if not math.isfinite(value) or abs(value) > _LN_MAX:
         return value * math.inf if value else value
-    return float(_hyperbolic_sine(Decimal(value))) if value else value
+    return float(_hyperbolic_sine(_exact(value))) if value else value
 
 
 def cosh(value: float) -> float:
     if not math.isfinite(value) or abs(value) > _LN_MAX:
         return abs(value) * math.inf
-    up = _CONTEXT.exp(Decimal(abs(value)))
+    up = _CONTEXT.exp(_exact(abs(value)))
     return float(_CONTEXT.divide(_CONTEXT.add(up, _CONTEXT.divide(Decimal(1), up)), Decimal(2)))
 
 
@@ -107,15 +117,15 @@ def tanh(value: float) -> float:
     if not value or value != value:
         return value
     if abs(value) < _SMALL:
-        number = Decimal(value)
+        number = _exact(value)
         cube = _CONTEXT.power(number, 3)
         return float(_CONTEXT.subtract(number, _CONTEXT.divide(cube, Decimal(3))))
-    twice = _CONTEXT.exp(Decimal(2 * value))
+    twice = _CONTEXT.exp(_exact(2 * value))
     return float(_CONTEXT.divide(_CONTEXT.subtract(twice, Decimal(1)), _CONTEXT.add(twice, Decimal(1))))
 
 
 def _hyperbolic_sine(number: Decimal) -> Decimal:
-    if abs(number) < _SMALL:
+    if number.copy_abs() < _exact(_SMALL):
         return _CONTEXT.add(number, _CONTEXT.divide(_CONTEXT.power(number, 3), Decimal(6)))
     up = _CONTEXT.exp(number)
     return _CONTEXT.divide(_CONTEXT.subtract(up, _CONTEXT.divide(Decimal(1), up)), Decimal(2))
