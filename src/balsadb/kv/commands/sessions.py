@@ -57,7 +57,13 @@ def run_once(space: Keyspace, header: list[bytes], checksum: bytes, run: Callabl
     sessions = space.state.sessions
     sequence = sequence_number(header[2])
     ack_word = header[3]
-    ack = sequence if ack_word == header[2] else sequence_number(ack_word.removesuffix(LAST))
+    if ack_word == sessions.ack_word:
+        ack = sessions.ack
+    elif ack_word == header[2]:
+        ack = sequence
+    else:
+        ack = sessions.ack = sequence_number(ack_word.removesuffix(LAST))
+        sessions.ack_word = ack_word
     if not sequence or not ack:
         return BAD_SEQUENCE
     keeps_all = space.features.kept_replies

@@ -192,6 +192,10 @@ class Sessions:
         self._latest: Session | None = None
         """The session that the current entry has renewed last. It is alive, at the end of its queue, and in
         no checkpoint."""
+        self.ack_word = b""
+        self.ack = 0
+        """A recent `ack` of ONCE, which a pipeline's commands share, and its value. Not replicated, so the
+        value must follow from that word alone (rule S4)."""
         self._quiet_until_ms = _NEVER
         """Lower bound of the next session expiry. Activity and new terms only postpone expiry."""
         self.bytes = 0
