@@ -24,6 +24,7 @@ from state_kit import (
 from balsadb.errors import BalsaError, StorageError, UsageError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
+from balsadb.kv.protocol.shard_map import Shard, ShardMap, decode_map
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import encode_entry, payload_of
 from balsadb.raft.node import Node, Options, Role
@@ -425,3 +426,17 @@ def test_whatever_fails_before_the_switch_leaves_no_copy_behind(node, monkeypatc
         recover(node.path)
     assert [place.name for place in node.state_path.iterdir() if place.name.isdigit()] == ["1"]
     assert Started(node.path).configuration == CLUSTER
+
+
+@pytest.mark.parametrize(("level", "version"), [(0, 8), (5, 8), (6, 9), (7, 10)])
+def test_a_state_with_shards_keeps_the_format_of_its_level(tmp_path, level, version):
+    """An earlier release must still read it while the upgrade is not finished."""
+    node = NodeDirectory(tmp_path / "node")
+    node.write(
+        membership(1, 1), command(2, 1, b"RAFT.LEVEL", b"%d" % level, sequence=1), state=HardState(5, 2, 2)
+    )
+    lost = ShardMap("family", shards=(Shard("cache", 9, (1,)),))
+    make_sole_voter(OsFiles(), look(node.path), TERM, NEW_ID, lost)
+    held = Started(node.path).held
+    assert decode_map(held.shards).named("cache")
+    assert (held.level, held.version) == (level, version)
