@@ -33,3 +33,14 @@ def test_a_command_that_combines_sets_does_not_hold_all_of_them(add, command, ex
 
 def _members(key):
     return key.ljust(LARGE_BYTES, b"."), b"all"
+
+
+@pytest.mark.parametrize("command", [b"PUBLISH", b"SPUBLISH"])
+def test_a_retried_message_is_charged_alike_after_a_restart(command):
+    machines = Machines()
+    machines.run(Step(Do.ENTRY, ([b"RAFT.LEVEL", b"7"],)))
+    [session] = machines.run(Step(Do.ENTRY, ([b"SESSION", b"OPEN", b"a", b"60000"],)))
+    publish = Step(Do.ENTRY, ([b"ONCE", session, b"1", b"1", command, b"channel", b"message"],))
+    for step in (publish, Step(Do.WRITE), Step(Do.RESTART), publish):
+        machines.run(step)
+    assert machines.warm.spent == machines.cold.spent

@@ -36,7 +36,7 @@ from balsadb.kv.protocol.errors import (
 )
 from balsadb.kv.protocol.features import TYPES, UNSHARED
 from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
+from balsadb.kv.protocol.reply import OK, ErrorReply, PublishCount, Reply, Status
 from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
 from balsadb.kv.protocol.wrappers import unwrap_once, unwrap_run_as
 from balsadb.kv.search.upkeep import BACKFILL
@@ -260,6 +260,8 @@ def charged_size(space: Keyspace, reply: Reply) -> int:
     ):  # older versions size an array reply by its top-level strings only
         return sum(len(item) for item in reply if isinstance(item, bytes)) if isinstance(reply, list) else 0
     if reply is None or isinstance(reply, int) or type(reply) is _STATUS:
+        return 0
+    if space.features.free_counts and isinstance(reply, PublishCount):
         return 0
     return (
         reply_bytes(reply, space.meter.end_interval) if space.features.exact_charges else value_bytes(reply)

@@ -188,6 +188,8 @@ class Features:
         """A collection without pages has no id, so it never shares pages with a copy."""
         self.draws_in_scripts = level >= SOUND
         """Each random command of a logged script gets new numbers, instead of those of the first."""
+        self.free_counts = level >= SOUND
+        """The reply to PUBLISH is charged nothing, like the number that a session repeats after a restart."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 
