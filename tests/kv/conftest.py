@@ -144,7 +144,9 @@ class Fed:
 def pages_read(monkeypatch) -> list[bytes]:
     """The names of the B+-tree pages that have been read."""
     names, read = [], Tree._page
-    monkeypatch.setattr(Tree, "_page", lambda tree, name: names.append(name) or read(tree, name))
+    monkeypatch.setattr(
+        Tree, "_page", lambda tree, name, *rest: names.append(name) or read(tree, name, *rest)
+    )
     return names
 
 

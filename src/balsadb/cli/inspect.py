@@ -11,7 +11,9 @@ from typing import Any, Final
 
 import msgspec
 
+from balsadb.cli.flaws import flaw_lines, flaws_as_json
 from balsadb.cli.output import say_value
+from balsadb.cli.quoting import printable_key
 from balsadb.cli.shard.listing import spell, spell_slots
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.apply.machine import StateMachine
@@ -55,13 +57,25 @@ def types(directory: str, as_json: bool) -> None:
         print(f"{one.database:>8}  {one.type:<6}{one.keys:>12,}{one.elements:>14,}{one.bytes:>18,}")
 
 
+def check(directory: str, as_json: bool) -> bool:
+    """Print what is wrong with the structure of the state. Return whether nothing is."""
+    with _machine(directory) as machine:
+        flaws = machine.statistics.flaws()
+    if as_json:
+        print(json.dumps({"sound": not flaws, "flaws": flaws_as_json(flaws)}, indent=2))
+    else:
+        for line in flaw_lines(flaws) or ["Every key has its own pages, and all counts agree."]:
+            print(line)
+    return not flaws
+
+
 def keys(directory: str, prefix: str, database: int) -> None:
     """Print the keys that begin with a prefix, as of the last entry known to be committed."""
     wanted = os.fsencode(prefix)
     with _machine(directory) as machine:
         for key in machine.statistics.keys(database):
             if key.startswith(wanted):
-                print(_quote(key))
+                print(printable_key(key))
 
 
 _READS: Final = {
@@ -97,7 +111,7 @@ def get(directory: str, key: str, database: int) -> bool:
             say_value(value)
         case MapReply(elements) | Pairs(elements) | SetReply(elements) | list(elements):
             for element in elements:
-                print("\t".join(map(_quote, _words(element))))
+                print("\t".join(map(printable_key, _words(element))))
     return True
 
 
@@ -330,9 +344,3 @@ def _range(first: Index | Term, last: Index | Term) -> str:
 
 def _batches(newest: int) -> str:
     return f"newest batch {newest}" if newest else "no batch"
-
-
-def _quote(key: bytes) -> str:
-    """Format a key as one printable line, escaped so that different keys look different."""
-    text = key.decode("utf-8", "backslashreplace") if b"\\" not in key else ""
-    return text if text.isprintable() and text else repr(key)[2:-1]

@@ -349,7 +349,8 @@ def backup(
     from balsadb.cli.backup import taking as commands
 
     if verify:
-        commands.verify(file, timeout, as_json)
+        if not commands.verify(file, timeout, as_json):
+            raise typer.Exit(FAILED)
     else:
         commands.backup(file, source, contact, timeout, as_json, without or ())
 
@@ -486,11 +487,14 @@ def inspect(
         ),
     ] = None,
     as_json: Json = False,
+    check: Annotated[
+        bool, typer.Option("--check", envvar="BALSADB_CHECK", help="Read all data, and name damaged keys.")
+    ] = False,
 ) -> None:
     """Show a data directory's identity, log, state and any damage. Read-only, so the node may be running.
 
     Keys and values are as of the last entry that this node knows to be committed. The exit status is 1 if a
-    node could not start on the directory.
+    node could not start on the directory, or if --check finds something.
 
     \b
     balsadb inspect /var/lib/balsadb
@@ -498,13 +502,16 @@ def inspect(
     balsadb inspect /var/lib/balsadb --keys --prefix user:
     balsadb inspect /var/lib/balsadb --get user:1 --db 3
     balsadb inspect /var/lib/balsadb --types
+    balsadb inspect /var/lib/balsadb --check
     """
     from balsadb.cli import inspect as commands
 
     # Version 0.1.0 read `--keys` from BALSADB_KEYS, so still accept a true value there. Other values are key
     # counts for `balsadb bench`.
     keys = keys or os.environ.get("BALSADB_KEYS", "").strip().lower() in ("1", "true", "t", "yes", "y", "on")
-    if get is not None:
+    if check:
+        sound = commands.check(directory, as_json)
+    elif get is not None:
         sound = commands.get(directory, get, db or 0)
     elif keys or prefix:
         commands.keys(directory, prefix, db or 0)

@@ -27,3 +27,9 @@ def _escaped(text: str) -> str:
 
 def _hex(character: str) -> str:
     return "".join(rf"\x{byte:02x}" for byte in character.encode(errors="surrogateescape"))
+
+
+def printable_key(key: bytes) -> str:
+    """Format a key as one printable line, escaped so that different keys look different."""
+    text = key.decode("utf-8", "backslashreplace") if b"\\" not in key else ""
+    return text if text.isprintable() and text else repr(key)[2:-1]

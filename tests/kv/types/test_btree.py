@@ -39,7 +39,7 @@ def check(space, collection, which=0):
             pages += 1
             first = low if place == 0 or not node.firsts else node.firsts[place]
             end = node.firsts[place + 1] if node.firsts and place + 1 < len(node.numbers) else high
-            child = tree._page(tree._name(number))
+            child = space.page(tree._name(number))
             counts.append(below(child, first, end))
             assert counts[-1] > 0, "an empty node must go"
         assert counts == node.counts

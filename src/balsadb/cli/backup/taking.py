@@ -5,18 +5,21 @@ from __future__ import annotations
 import os
 import tempfile
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext, suppress
 from typing import Final
 
 from balsadb.cli.backup.all_or_nothing import all_or_nothing
 from balsadb.cli.backup.source import Sources
 from balsadb.cli.backup.text import show_keys, show_missing, show_parts, show_time
+from balsadb.cli.flaws import flaw_lines, flaws_as_json
 from balsadb.cli.output import print_json
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import DataError, ProtocolError, StorageError, UsageError
 from balsadb.kv.store.databases import keys_among
+from balsadb.kv.store.structure import Flaw
 from balsadb.storage.backup.bucket import is_in_bucket
+from balsadb.storage.backup.checking import check_backup
 from balsadb.storage.backup.coverage import check_names
 from balsadb.storage.backup.file import SUFFIX, State, Summary, verify_backup, write_backup
 from balsadb.storage.backup.gathering import PATIENCE_SECONDS, gather
@@ -129,14 +132,15 @@ class _NewObject:
             say(f"The backup is made, but parts of earlier ones may still take room: {error}", error=True)
 
 
-def verify(path: str, seconds: float, as_json: bool) -> None:
-    """Verify a backup by reading all of it, and print its summary."""
+def verify(path: str, seconds: float, as_json: bool) -> bool:
+    """Verify a backup by reading all of it, and print its summary. Return whether no key in it is damaged."""
     with all_or_nothing("The backup was not checked", seconds):
-        summary = verify_backup(path, seconds)
-    _show(path, summary, as_json)
+        summary, flaws = check_backup(path, seconds)
+    _show(path, summary, as_json, flaws=flaws)
+    return all(flaw.key is None for flaw in flaws)
 
 
-def _show(path: str, summary: Summary, as_json: bool, source: str = "") -> None:
+def _show(path: str, summary: Summary, as_json: bool, source: str = "", flaws: Sequence[Flaw] = ()) -> None:
     info, checksum = summary.info, summary.checksum.hex()
     if as_json:
         facts = {
@@ -160,10 +164,12 @@ def _show(path: str, summary: Summary, as_json: bool, source: str = "") -> None:
             for one in info.shards
         ]
         missing = [{"name": one.name, "databases": one.databases} for one in info.missing]
-        print_json(facts | ({"shards": shards} if shards else {}) | ({"missing": missing} if missing else {}))
+        lists = {"shards": shards, "missing": missing, "flaws": flaws_as_json(flaws)}
+        print_json(facts | {name: items for name, items in lists.items() if items})
         return
     created = f"{show_time(info.created_ms)} UTC"
-    say(f"{path}: a sound{' but PARTIAL' * bool(info.missing)} backup{source}")
+    content = " of DAMAGED data" if flaws else ""
+    say(f"{path}: a sound{' but PARTIAL' * bool(info.missing)} backup{content}{source}")
     say(f"  state    as of entry {info.last_entry} of term {info.term}, {show_keys(info)}")
     say(f"  cluster  {info.cluster_id.hex() or 'not named yet'}")
     for part in show_parts(info):
@@ -172,3 +178,5 @@ def _show(path: str, summary: Summary, as_json: bool, source: str = "") -> None:
         say(f"  missing  {show_missing(info)}")
     say(f"  file     {summary.length:,} bytes, made {created}")
     say(f"  sha256   {checksum}")
+    for line in flaw_lines(flaws):
+        say(line)

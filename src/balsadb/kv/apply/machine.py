@@ -284,7 +284,7 @@ class StateMachine:
 
     def __len__(self) -> int:
         """Return the number of keys in all databases."""
-        return len(self.store) - sum(self._space.databases.pages)
+        return max(0, len(self.store) - sum(self._space.databases.pages))
 
     def _all_records(self, meter: WorkMeter) -> Iterator[tuple[bytes, Record]]:
         for item in self.store.sorted_items(meter):

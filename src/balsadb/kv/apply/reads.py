@@ -32,6 +32,7 @@ from balsadb.kv.protocol.errors import (
     NOT_IN_TRANSACTION,
     READ_FAILED,
     USES_NOT_COUNTED,
+    damaged_key,
     reply_too_long,
 )
 from balsadb.kv.protocol.event_classes import MISS
@@ -46,6 +47,8 @@ from balsadb.kv.protocol.wrappers import (
 )
 from balsadb.kv.state.faults import Fault
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.page_ownership import owner_among
+from balsadb.kv.store.shared_ids import DamagedTree
 
 _READS: Final = READS  # a module-level alias: mypyc looks up an imported name on every use
 
@@ -181,5 +184,7 @@ def read_failed(space: Keyspace, argv: list[bytes], error: Exception) -> Reply:
     if isinstance(error, LocalFault):
         raise error
     space.recover()
+    if isinstance(error, DamagedTree) and (key := owner_among(space, argv[1:], error)) is not None:
+        return damaged_key(key)
     space.observed.failed_reads.append(Fault(0, 0, name_of(argv), error))
     return READ_FAILED

@@ -7,10 +7,11 @@ from collections.abc import Iterator
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.own_keys import all_keys
 from balsadb.kv.store.databases import DATABASES
+from balsadb.kv.store.structure import Flaw, check_structure
 
 
 class Statistics:
-    """Counts of keys, scripts and parts. Only `keys` reads the disk."""
+    """Counts of keys, scripts and parts. Only `keys` and `flaws` read the disk."""
 
     def __init__(self, reader: Keyspace) -> None:
         self._space = reader
@@ -34,13 +35,13 @@ class Statistics:
     @property
     def keys_about(self) -> int:
         """The number of keys, estimated without reading the disk (`KeyCount.estimate`)."""
-        return self._space.store.key_count.estimate - sum(self._space.databases.pages)
+        return max(0, self._space.store.key_count.estimate - sum(self._space.databases.pages))
 
     @property
     def keys_by_database(self) -> tuple[int, ...]:
         """The estimated number of keys in each database."""
         records, databases = self._space.store.key_count.estimate, self._space.databases
-        return tuple([databases.size(database, records) for database in range(DATABASES)])
+        return tuple([max(0, databases.size(database, records)) for database in range(DATABASES)])
 
     @property
     def expiring_by_database(self) -> tuple[int, ...]:
@@ -62,3 +63,8 @@ class Statistics:
     def keys(self, database: int = 0) -> Iterator[bytes]:
         """Yield all keys of a database in byte order."""
         return all_keys(self._space, database)
+
+    def flaws(self) -> list[Flaw]:
+        """Check the structure of the state, with a full scan."""
+        store = self._space.store
+        return check_structure(store.sorted_items(), self._space.databases, len(store))

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.protocol.errors import CommandFailed, damaged_key
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.page_ownership import check_key
 from balsadb.kv.store.key_encoding import page_name
-from balsadb.kv.store.pages import Branch, Collection, Node, Value
+from balsadb.kv.store.pages import Branch, Collection, Leaf, Node, Value
 from balsadb.kv.store.records import VALUE, deadline_of
+from balsadb.kv.store.shared_ids import fits, may_share
 from balsadb.kv.store.work_meter import UNIT_BYTES
 from balsadb.kv.types.long_lists import release
 
@@ -31,7 +33,7 @@ def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: boo
     space.select(selected)
     if former is not None and not replace:
         return False
-    value = _copy(space, record[VALUE], to, database)
+    value = _copy(space, key, record[VALUE], to, database)
     space.select(database)
     refusal = space.replace(to, value, deadline_of(record), former)
     space.select(selected)
@@ -40,9 +42,9 @@ def copy_key(space: Keyspace, key: bytes, to: bytes, database: int, replace: boo
     return True
 
 
-def _copy(space: Keyspace, value: Value, to: bytes, database: int) -> Value:
-    """Copy a value and its pages for a key in `database`. Raises CommandFailed if the value is too large."""
-    pages = _pages(space, value) if isinstance(value, Collection) else []
+def _copy(space: Keyspace, key: bytes, value: Value, to: bytes, database: int) -> Value:
+    """Copy a value and its pages for a key in `database`. Raises CommandFailed."""
+    pages = _pages(space, key, value) if isinstance(value, Collection) else []
     # The write budget must cover the key's name three times: for the new record, for its expiry index entry,
     # and for the source key that MOVE then deletes.
     space.check_room(to, 3 * len(to) + space.rewritten_bytes(value))
@@ -61,16 +63,20 @@ def _copy(space: Keyspace, value: Value, to: bytes, database: int) -> Value:
     return copy
 
 
-def _pages(space: Keyspace, collection: Collection) -> list[tuple[int, Node]]:
+def _pages(space: Keyspace, key: bytes, collection: Collection) -> list[tuple[int, Node]]:
+    is_suspect = may_share(collection) and space.checks_pages
+    if is_suspect:
+        check_key(space, key, collection)
     found: list[tuple[int, Node]] = []
     size = 0
-    left = [number for root in collection.roots if isinstance(root, Branch) for number in root.numbers]
+    left = [child for root in collection.roots for child in _children(root)]
     while left:
-        number = left.pop()
-        record = space.records.get(page_name(space.generation, collection.collection_id, number))
-        assert record is not None
-        node = record[VALUE]
-        assert not isinstance(node, bytes | Collection)
+        parent, place = left.pop()
+        number = parent.numbers[place]
+        node = space.page(page_name(space.generation, collection.collection_id, number))
+        if is_suspect and not fits(node, parent, place):
+            raise CommandFailed(damaged_key(key))
+        assert isinstance(node, Leaf | Branch)
         size += len(node)
         space.meter.add(_PAGE_UNITS + len(node) // UNIT_BYTES)
         if size > space.limits.change_bytes:
@@ -78,8 +84,11 @@ def _pages(space: Keyspace, collection: Collection) -> list[tuple[int, Node]]:
                 b"ERR the value takes more than the %d bytes that one log entry may write; nothing was done"
             )
             raise CommandFailed(ErrorReply(text % space.limits.change_bytes))
-        found.append((number, node))  # type: ignore[arg-type]
-        if isinstance(node, Branch):
-            left += node.numbers
+        found.append((number, node))
+        left += _children(node)
     space.spend(size)
     return found
+
+
+def _children(node: Node) -> list[tuple[Branch, int]]:
+    return [(node, place) for place in range(len(node.numbers))] if isinstance(node, Branch) else []

@@ -201,6 +201,12 @@ def shown(word: bytes) -> bytes:
     return _text(word, SHOWN_BYTES_MAX).translate(_LINE_ENDS)
 
 
+def damaged_key(key: bytes) -> ErrorReply:
+    """Return the error for a key whose pages are missing or overwritten."""
+    text = b"ERR the key '%b' is damaged, and can only be deleted; see balsadb inspect --check"
+    return ErrorReply(text % shown(key))
+
+
 def unknown_subcommand(family: bytes, name: bytes) -> ErrorReply:
     """Return the error for an unknown subcommand."""
     text = b"ERR unknown subcommand '%b'. Try %b HELP." % (_text(name, SHOWN_BYTES_MAX), family)

@@ -185,7 +185,7 @@ class Features:
         checksum."""
 
         self.own_pages = level >= SOUND
-        """A collection without pages has no id, so it never shares pages with a copy."""
+        """A collection gets a new id with its first page, and damaged keys are refused."""
         self.draws_in_scripts = level >= SOUND
         """Each random command of a logged script gets new numbers, instead of those of the first."""
         self.free_counts = level >= SOUND

@@ -28,6 +28,7 @@ from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LONG_ROOT_BYTES
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Publication, Reply
 from balsadb.kv.state import checksum
 from balsadb.kv.state.observations import Observations
+from balsadb.kv.state.page_ownership import check_key, drop_pages
 from balsadb.kv.state.rng import Rng
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.state.size_ledger import SizeLedger
@@ -40,10 +41,11 @@ from balsadb.kv.store.edited_string import EditedString
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.headers import header_of
 from balsadb.kv.store.interface import Records
-from balsadb.kv.store.key_encoding import needs_no_escape, pages_of, quoted
+from balsadb.kv.store.key_encoding import needs_no_escape, quoted
 from balsadb.kv.store.overlay import OverlayStore
 from balsadb.kv.store.pages import STREAM, UNKNOWN, Collection, Leaf, Node, Page, Value, empty_leaf
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, StringRecord, deadline_of
+from balsadb.kv.store.shared_ids import may_share
 from balsadb.kv.store.stubs import StringStub, stub_of
 from balsadb.kv.types.hashes import Hash, has_deadlines
 from balsadb.util import crc32c
@@ -142,7 +144,8 @@ class Keyspace(RecordSpace):
 
     def __len__(self) -> int:
         """Return the number of keys in the selected database."""
-        return self.databases.size(self.database, len(self.records))
+        # A page that two keys share is subtracted twice.
+        return max(0, self.databases.size(self.database, len(self.records)))
 
     def change_state(self, **fields: Any) -> None:
         """Set fields of `state`."""
@@ -343,13 +346,13 @@ class Keyspace(RecordSpace):
         elif self._has_ttls or not self.databases.is_plain(self.database):
             cell = self.records.peek(name)
             old, had_ttl = (None, False) if cell is None else (cell.value, cell.deadline_ms != 0)
+        # The pages stay if the new value is the same collection with another expiry time.
+        if isinstance(old, Collection) and old is not value:
+            has_its_id = isinstance(value, Collection) and value.collection_id == old.collection_id
+            if self.features.own_pages or not has_its_id:
+                drop_pages(self, name, old)
         self.writable.write(name, value, self.index, self.position, deadline_ms)
         self._changed(name, old, had_ttl, value, deadline_ms)
-        # The pages stay if the new value is the same collection with another expiry time.
-        if isinstance(old, Collection) and not (
-            isinstance(value, Collection) and value.collection_id == old.collection_id
-        ):
-            self._drop_pages(old)
         self.add_effect((self.database, self.key(name), noted(value), deadline_ms))
 
     def _changed(
@@ -377,12 +380,6 @@ class Keyspace(RecordSpace):
             self.count_volatile(name, -1 if had_ttl else 1)
         if is_seen:
             self.observed.note(name, self.position)
-
-    def _drop_pages(self, collection: Collection) -> None:
-        """Delete the pages of a collection, in constant time."""
-        if collection.pages:
-            self.writable.drop([pages_of(self.generation, collection.collection_id)], collection.pages)
-            self.count_pages(-collection.pages)
 
     def replace(
         self, key: bytes, value: Value, deadline_ms: int, former: Record | None, keeps_value: bool = False
@@ -458,10 +455,10 @@ class Keyspace(RecordSpace):
         self.meter.add(1)
         value = record[VALUE]
         deadline_ms = deadline_of(record)
+        if isinstance(value, Collection) and not moved:
+            drop_pages(self, name, value)
         self.writable.remove(name)
         self._changed(name, value, deadline_ms != 0, None, 0)
-        if isinstance(value, Collection) and not moved:
-            self._drop_pages(value)
         if deadline_ms:
             self.writable.set_expiry_entry(make_expiry_entry(deadline_ms, name), False)
         self.add_effect((self.database, self.key(name), None))
@@ -495,7 +492,7 @@ class Keyspace(RecordSpace):
 
     def collection(self, key: bytes, kind: int) -> Collection | None:
         """Return a key's collection for reading, or None. Raises CommandFailed if the key has another
-        type."""
+        type, or is damaged."""
         if not self._overdue:
             name = self.name(key)
             value = self.records.value(name)
@@ -503,9 +500,13 @@ class Keyspace(RecordSpace):
         else:
             record = self.get(key)
             value = None if record is None else record[VALUE]
-        if value is None or (isinstance(value, Collection) and value.kind == kind):
-            return value
-        raise CommandFailed(WRONG_TYPE)
+        if value is None:
+            return None
+        if not isinstance(value, Collection) or value.kind != kind:
+            raise CommandFailed(WRONG_TYPE)
+        if value.pages and may_share(value):
+            check_key(self, key, value)
+        return value
 
     def own(self, key: bytes, kind: int, trees: int = 1) -> Collection:
         """Return a key's collection for writing, creating it if necessary.
@@ -570,7 +571,7 @@ class Keyspace(RecordSpace):
     def renew(self, key: bytes, kind: int, trees: int = 1) -> Collection:
         """Empty a key's collection in constant time, and return it for writing."""
         collection = self.own(key, kind, trees)
-        self._drop_pages(collection)
+        drop_pages(self, self.name(key), collection)
         collection.collection_id, collection.pages, collection.item_bytes = 0, 0, UNKNOWN
         self.checksum_input.append("renew")
         collection.roots[:] = [empty_leaf() for _ in range(trees)]

@@ -17,6 +17,7 @@ from balsadb.kv.store.databases import Databases
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import key_prefix, quoted, unquoted
 from balsadb.kv.store.pages import Collection, Page, Value
+from balsadb.kv.store.shared_ids import EXCLUSIVE
 from balsadb.kv.store.stubs import CollectionStub
 from balsadb.kv.store.usage import key_bytes
 from balsadb.kv.store.work_meter import WorkMeter
@@ -233,7 +234,12 @@ class RecordSpace:
 
     def allocate_id(self) -> int:
         """Allocate an id for a collection that is getting its first page."""
-        return self.databases.allocate_id()
+        return self.databases.allocate_id() + (EXCLUSIVE if self.features.own_pages else 0)
+
+    @property
+    def checks_pages(self) -> bool:
+        """Tell whether damaged keys are refused. Below feature level 7, logged commands must use them."""
+        return self.features.own_pages or self.is_reader
 
     def count_pages(self, count: int) -> None:
         """Add `count`, which may be negative, to the database's page count."""

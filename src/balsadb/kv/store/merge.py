@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.checkpoint import Backend
-from balsadb.kv.store.key_encoding import Range, is_within
+from balsadb.kv.store.key_encoding import Range, is_key, is_within
 from balsadb.kv.store.records import VALUE, Record, with_value
 from balsadb.kv.store.stubs import is_stub
 from balsadb.kv.store.work_meter import WorkMeter
@@ -65,6 +65,16 @@ def merged_slice(
     The expiry time is 0 for a key without one. Only a resume key of None means that the scan is done; a
     short result does not.
     """
+    found, upper = _slice_with_dropped(buffer, base, start, count)
+    if not is_key(start):  # keys are dropped only with their generation, which no scan visits
+        dropped = buffer.dropped_ranges()
+        found = [one for one in found if not is_within(one[0], dropped)]
+    return found, upper
+
+
+def _slice_with_dropped(
+    buffer: WriteBuffer, base: Backend, start: bytes, count: int
+) -> tuple[list[tuple[bytes, int]], bytes | None]:
     found, upper = ([], None) if buffer.pending_clears else base.slice(start, count)
     layers = buffer.layers()
     if not any(layer.changes for layer in layers):

@@ -342,7 +342,7 @@ class Collection(Page):
         self.roots = roots
         """The root of each B+-tree. The type's module in `kv.types` says what the trees hold."""
         self.collection_id = 0
-        """The id in the storage keys of the collection's pages; 0 until it has a page. Never reused."""
+        """The id in the storage keys of the collection's pages. It means nothing while there are none."""
         self.next_number = 1
         """Number of the next page to be allocated. Numbers are never reused."""
         self.pages = 0

@@ -16,12 +16,12 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator
 from typing import Any, Final, TypeAlias
 
-from balsadb.errors import InvariantError
 from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX, RecordSpace
 from balsadb.kv.store.key_encoding import page_name
 from balsadb.kv.store.pages import (
     ITEM_BYTES,
     PAGE_BYTES,
+    SEARCH_INDEX,
     SORTED_SET,
     STREAM,
     UNKNOWN,
@@ -35,6 +35,7 @@ from balsadb.kv.store.pages import (
     make_leaf,
     weight,
 )
+from balsadb.kv.store.shared_ids import EXCLUSIVE, DamagedTree, fits, may_share
 from balsadb.kv.store.work_meter import UNIT_BYTES
 from balsadb.kv.types.long_lists import SLICE_ITEMS, release
 from balsadb.util.compiled import mypyc_attr
@@ -72,6 +73,7 @@ ROOT: Final = b""
 _CHECKSUM_ITEMS_MAX: Final = (
     CHECKSUM_ITEMS_MAX  # module-level alias: mypyc looks up an imported name on every use
 )
+_EXCLUSIVE: Final = EXCLUSIVE
 _PUT: Final = -1
 _INSERT: Final = -2
 _REMOVE: Final = -3
@@ -161,7 +163,8 @@ class Tree:
         self.space.look_in_tree(looks_at(len(key)))
         node = self.collection.roots[self._which]
         while isinstance(node, Branch):
-            node = self._page(self._child(node, bisect_right(node.firsts, key) - 1))
+            place = bisect_right(node.firsts, key) - 1
+            node = self._page(self._child(node, place), node, place)
         at = bisect_left(node.keys, key)
         if at == len(node.keys) or node.keys[at] != key:
             return ABSENT
@@ -176,7 +179,7 @@ class Tree:
             place = bisect_right(node.firsts, key) - 1
             for earlier in range(place):
                 before += node.counts[earlier]
-            node = self._page(self._child(node, place))
+            node = self._page(self._child(node, place), node, place)
         return before + bisect_left(node.keys, key)
 
     def at(self, position: int) -> tuple[bytes, Any]:
@@ -324,7 +327,9 @@ class Tree:
                     break
                 position -= count
                 place += 1
-            node = self._page(self._child(node, place))
+            node = self._page(self._child(node, place), node, place)
+        if position >= node.count:  # a loop over the leaves would never end
+            raise DamagedTree(self.space.generation, self.collection.collection_id)
         return node, position
 
     def look_ahead(self, key: bytes) -> Leaf | bytes:
@@ -509,7 +514,7 @@ class Tree:
             count += branch.counts[end]
             child = self._child(branch, end)
             if self.collection.item_bytes != UNKNOWN:
-                self.collection.item_bytes -= self._page(child).size - PAGE_BYTES
+                self.collection.item_bytes -= self._page(child, branch, end).size - PAGE_BYTES
             self._drop(child)
             self.space.meter.add(2)
             end += 1
@@ -531,7 +536,7 @@ class Tree:
             place = bisect_right(node.firsts, key) - 1
             path.append((name, place))
             name = self._child(node, place)
-            node = self._page(name)
+            node = self._page(name, node, place)
         return path, name, node
 
     def _path_at(self, position: int) -> tuple[_Path, bytes, Leaf, int]:
@@ -544,7 +549,7 @@ class Tree:
                 place += 1
             path.append((name, place))
             name = self._child(node, place)
-            node = self._page(name)
+            node = self._page(name, node, place)
         return path, name, node, position
 
     def _insert(self, path: _Path, name: bytes, at: int, key: bytes | None, value: Any) -> None:
@@ -603,7 +608,7 @@ class Tree:
             self._set_root(empty_leaf())
         elif len(root.numbers) == 1:
             name = self._name(root.numbers[0])
-            child = self._page(name)
+            child = self._page(name, root, 0)
             items = len(child.numbers) if isinstance(child, Branch) else child.count
             if items <= (BRANCH_ITEMS if isinstance(child, Branch) else LEAF_ITEMS) // 2:
                 self._drop(name)
@@ -656,13 +661,16 @@ class Tree:
             name = branch.names[place] = self._name(branch.numbers[place])
         return name
 
-    def _page(self, name: bytes) -> Node:
-        self.space.count_items(0, 1)
-        page = self.space.page(name)
+    def _page(self, name: bytes, parent: Branch, place: int) -> Node:
+        space = self.space
+        collection = self.collection
+        space.count_items(0, 1)
+        page = space.page(name)
+        is_suspect = collection.collection_id < _EXCLUSIVE and may_share(collection) and space.checks_pages
         # A tuple of types, because mypyc would rebuild `Leaf | Branch` on each call.
-        if isinstance(page, (Leaf, Branch)):
-            return page
-        raise InvariantError(f"page {name!r} of collection {self.collection.collection_id} is missing")
+        if not isinstance(page, (Leaf, Branch)) or (is_suspect and not fits(page, parent, place)):
+            raise DamagedTree(space.generation, collection.collection_id)
+        return page
 
     def _own(self, name: bytes) -> Node:
         """Return the node stored under `name`, or the root if `name` is empty, for in-place modification."""
@@ -708,12 +716,17 @@ class Tree:
     def _add(self, node: Node) -> int:
         """Store a node as a new page; return its page number."""
         collection = self.collection
-        if not collection.collection_id:
+        own_pages = self.space.features.own_pages
+        # A copy has the id that its source had then. A search index is stored under its id.
+        is_unused = own_pages and not collection.pages and collection.kind != SEARCH_INDEX
+        if is_unused or not collection.collection_id:
             collection.collection_id = self.space.allocate_id()
         if not collection.pages and self.space.features.item_bytes:
             collection.item_bytes = sum(root.size - PAGE_BYTES for root in collection.roots)
         number = collection.next_number
-        collection.next_number += 1
+        while own_pages and may_share(collection) and self.space.page(self._name(number)) is not None:
+            number += 1
+        collection.next_number = number + 1
         collection.pages += 1
         self.space.write_page(self._name(number), node)
         self.space.count_pages(1)

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.errors import InvariantError
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import page_name
 from balsadb.kv.store.pages import PAGE_BYTES, UNKNOWN, Branch, Collection, Leaf, Node
+from balsadb.kv.store.shared_ids import DamagedTree
 
 LEAVES_MIN: Final = 16
 LEAVES_MAX: Final = 1_024
@@ -72,7 +72,7 @@ class _Sampler:
         name = page_name(self._space.generation, self._collection_id, branch.numbers[place])
         page = self._space.page(name)
         if not isinstance(page, (Leaf, Branch)):
-            raise InvariantError(f"page {name!r} of collection {self._collection_id} is missing")
+            raise DamagedTree(self._space.generation, self._collection_id)
         self._room -= page.size
         self._space.look_in_tree(_LOOKS_A_LEAF)
         return page

@@ -48,7 +48,8 @@ class TimeShift:
         return encode_record(record)
 
     def _shift_collection(self, collection: Collection, generation: int) -> None:
-        self._timed.add(collection.collection_id)
+        if collection.pages:
+            self._timed.add(collection.collection_id)
         is_stream = collection.kind == STREAM
         for number, root in enumerate(collection.roots):
             is_by_time = not is_stream and number == DEADLINES

@@ -10,6 +10,7 @@ from balsadb.kv.store.key_encoding import (
     in_generation,
     key_of,
     keys_of,
+    names_of,
     page_name,
     page_number_of,
     pages_of,
@@ -45,7 +46,8 @@ class Share:
             if key_slot(key_of(name)) not in self._slots:
                 self.keys -= 1
                 if holds_page(data) and isinstance(value := decode_record(data)[VALUE], Collection):
-                    self._hidden_ids.add(value.collection_id)
+                    if value.pages:  # else the id may be that of the key from which this one was copied
+                        self._hidden_ids.add(value.collection_id)
                     self.pages -= value.pages
                     if value.kind < len(self.kinds):
                         self.kinds[value.kind] = max(0, self.kinds[value.kind] - 1)
@@ -61,7 +63,7 @@ class Share:
 
     def page_records(self, generation: int) -> Iterator[tuple[bytes, bytes]]:
         """Yield the records of the pages likewise, once `key_records` is exhausted."""
-        names = pages_of(self.generation, 0)[0], pages_of(self.generation, self._part.databases.last_id)[1]
+        names = pages_of(self.generation, 0)[0], names_of(self.generation)[-1][1]
         for name, data in self._part.store.records_within(names):
             if (collection_id := collection_id_of(name)) not in self._hidden_ids:
                 new_name = page_name(generation, collection_id + self._id_offset, page_number_of(name))
