@@ -33,6 +33,7 @@ CHUNK = 1_000
 SHOWN_BYTES = 120
 CAMPAIGNS = {
     "commands": "fuzz.commands.campaign",
+    "sizes": "fuzz.sizes.campaign",
     "searches": "fuzz.searches.campaign",
     "levels": "fuzz.levels.campaign",
     "proxy": "proxy.comparison.campaign",

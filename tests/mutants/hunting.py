@@ -20,6 +20,7 @@ from balsadb.sim.faults import draw
 from balsadb.sim.runs import Kind, Outcome, run_seed
 from fuzz.commands import seeds as commands
 from fuzz.searches import campaign as searches
+from fuzz.sizes import campaign as sizes
 from mutants.catalogue import MUTANTS, Mutant
 from mutants.planting import planted
 
@@ -50,7 +51,7 @@ def hunt(name: str) -> Catch:
 
 
 def _fuzz(mutant: Mutant) -> Catch:
-    fuzzer = {"commands": commands, "searches": searches}[mutant.fuzzed]
+    fuzzer = {"commands": commands, "searches": searches, "sizes": sizes}[mutant.fuzzed]
     with planted(mutant.edits):
         for seed in range(mutant.seeds):
             if (result := fuzzer.run_seed(seed)).error is not None:

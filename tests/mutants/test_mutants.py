@@ -42,6 +42,9 @@ SAMPLE = {
     "a message is delivered before it is committed",
     "a command that raised is not rolled back",
     "a collection grows without counting towards the memory limit",
+    "a copy of a shrunken collection shares its pages",
+    "ONCE remembers a malformed sequence number as an ack",
+    "a read view copies the random seed",
 }
 """The mutants that CI plants: of many topics, and found in few seeds."""
 

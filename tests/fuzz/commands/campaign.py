@@ -5,6 +5,7 @@ from __future__ import annotations
 import faulthandler
 import itertools
 import time
+from collections import Counter
 from collections.abc import Callable
 
 from fuzz.commands.seeds import Result, describe, run_seed
@@ -20,8 +21,12 @@ def run_seeds(
     seconds: float | None,
     target: str = "commands",
     run: Callable[[int], Result] = run_seed,
+    counts: Counter[str] | None = None,
 ) -> bool:
-    """Run seeds until one of the bounds is reached, or one fails; tell whether none did."""
+    """Run seeds until one of the bounds is reached, or one fails; tell whether none did.
+
+    What the seeds reach is added to `counts`.
+    """
     began, seeds, commands = time.monotonic(), 0, 0
 
     def summary() -> str:
@@ -34,6 +39,8 @@ def run_seeds(
                 break
             faulthandler.dump_traceback_later(STUCK_SECONDS, exit=True)
             result = run(seed)
+            if counts is not None:
+                counts.update(result.counts)
             if result.error is not None:
                 print(describe(seed, result, target))
                 return False

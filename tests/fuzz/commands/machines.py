@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 import tracemalloc
 from collections.abc import Callable
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.apply.blocking import awaited_by
 from balsadb.kv.apply.cold_keys import Needs
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.apply.read_view import ReadView, may_be_long
 from balsadb.kv.commands.needs import Need
 from balsadb.kv.protocol.batch import RUN_AS, encode_batch
 from balsadb.kv.protocol.batch_types import SelectedCaller
-from balsadb.kv.protocol.features import TYPES
+from balsadb.kv.protocol.features import SOUND, TYPES
 from balsadb.kv.protocol.limits import LEGACY, Limits
-from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
+from balsadb.kv.protocol.reply import Blocked, ByProtocol, ErrorReply, Reply
 from balsadb.kv.protocol.reply_size import value_bytes
 from balsadb.kv.search.size import counted_bytes
 from balsadb.kv.state.observations import Observations
@@ -47,6 +49,8 @@ REQUEST_STEPS_MAX = 8 * SCRIPT_STEPS
 """A transaction has the steps of four scripts, and as many for the elements that their commands look at."""
 COPIES = 16
 """Of what an entry writes and returns, with those that the fuzzer makes to compare it."""
+DIFFERENT_LINES = 50
+"""Two random samples with so many different lines are of a kind that does not repeat by chance."""
 READ_ALL = {
     b"string": b"GET %b",
     b"hash": b"HGETALL %b",
@@ -82,12 +86,18 @@ class Machines:
         self.cold.scale_limits(self._limits)
         self._log: list[tuple[int, bytes, object]] = []
         """Time and payload of each entry, and all that the warm machine has shown of it."""
+        self._long_reads: list[tuple[ReadView, list[bytes], bytes | None]] = []
+        """Views of the cold machine, each with a read that has yet to run, and its reply if it is fixed."""
+        self._may_share_pages = False
 
     def run(self, step: Step) -> list[Reply]:
         """Take a step, and return the replies to its commands. Raises Finding, or what a machine raises."""
         match step.do:
             case Do.ENTRY:
-                return self._entry(step)
+                replies = self._entry(step)
+                self._finish_long_reads()
+                self._check_structure(step)
+                return replies
             case Do.READ:
                 return [self._read(step.commands[0], step)]
             case Do.FREEZE:
@@ -138,6 +148,14 @@ class Machines:
                 _check_waits(machine, commands[-1], step.database, replies[-1])
         return replies
 
+    def _check_structure(self, step: Step) -> None:
+        """Check the warm machine, whose digest the cold one must have. An old level's COPY may do damage."""
+        if self.warm.level < SOUND:
+            self._may_share_pages |= any(word.upper() == b"COPY" for argv in step.commands for word in argv)
+        if not self._may_share_pages:
+            flaws = self.warm.statistics.flaws()
+            require(not flaws, "a sound structure", *flaws)
+
     def _next_sequence(self) -> int:
         """Return the sequence number of the next payload, which jumps after an entry that ended early."""
         origin = self.warm.origins.get(1)
@@ -187,7 +205,30 @@ class Machines:
         warm, cold = map(encoded, replies)
         if is_repeatable(argv):
             require(warm == cold, "equal replies", warm, cold)
+        elif isinstance(replies[0], list | ByProtocol) and b"RAND" in b"".join(argv).upper():
+            self._check_samples(asked)
+        if may_be_long(asked):
+            self._long_reads.append((self.cold.open_view(), asked, warm if is_repeatable(argv) else None))
         return replies[0]
+
+    def _finish_long_reads(self) -> None:
+        """Read the views, whose state an entry or a checkpoint may have overtaken."""
+        while self._long_reads:
+            view, argv, expected = self._long_reads.pop()
+            reply = encoded(_read_view(view, argv))
+            require(expected in (reply, None), "equal long reads", argv, expected, reply)
+
+    def _check_samples(self, argv: list[bytes]) -> None:
+        """Require that a random read never repeats itself, if two of its samples have much not in common."""
+        live = [encoded(self.cold.read(argv)) for _ in range(2)]
+        first, second = (set(sample.split(b"\r\n")) for sample in live)
+        if len(first ^ second) >= DIFFERENT_LINES:
+            samples = [*live, *(encoded(_read_view(self.cold.open_view(), argv)) for _ in range(2))]
+            samples.append(encoded(self.cold.read(argv)))
+            require(len(set(samples)) == len(samples), "fresh samples", argv)
+            self.checker.counts["large samples"] += 1
+        self.cold.state.scripts.take_steps()
+        self.cold.observed.messages.clear()
 
     def _prefetch(self, add_needs: Callable[[Needs], object], time_ms: int) -> None:
         """Read records in rounds, as `replica.applying.prefetch` has a node do it."""
@@ -229,11 +270,14 @@ class Machines:
         require(usage >= value_bytes(content) // 2, "MEMORY USAGE counts the elements", key, usage, size)
         if kind == b"stream":
             size = len(encoded(self._read([b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"0"], step)))
+        elif kind == b"hash" and (self.warm.next_deadline_ms or math.inf) <= self.warm.log_time_ms:
+            return  # expired fields take memory until they are deleted, a few with each entry
         require(usage <= 64 * size + 2**16, "MEMORY USAGE counts only what is there", key, usage, size)
 
     # --------------------------------------------------------------- checkpoints
 
     def _restart(self) -> None:
+        self._finish_long_reads()
         metadata = decode_metadata(self._base.data) if self._base.data else None
         self.cold = StateMachine([1], self._base, metadata, CACHE_BYTES)
         self.cold.scale_limits(self._limits)
@@ -259,6 +303,13 @@ def write_all(machine: StateMachine) -> None:
         machine.written(checkpoint)
     while store.cache.trim():
         pass
+
+
+def _read_view(view: ReadView, argv: list[bytes]) -> Reply:
+    with closing(view.store):
+        reply = view.read(argv)
+    raise_failed_read(view.space.observed)
+    return reply
 
 
 def raise_failed_read(observed: Observations) -> None:

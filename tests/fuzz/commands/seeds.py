@@ -28,7 +28,7 @@ class Result:
     replay: Callable[[list[Step]], Result]
     """Runs other steps with the same settings."""
     counts: Counter[str]
-    """What its searches have reached."""
+    """What it has reached."""
     error: BaseException | None = None
 
     @property

@@ -10,15 +10,17 @@ from enum import Enum
 from balsadb.kv.apply.eviction import EVICT, MEASURE
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.sessions import LAST
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import EXEC
+from balsadb.kv.protocol.batch import EXEC, ONCE
 from balsadb.kv.protocol.features import NEWEST, TYPES
 from balsadb.kv.search.upkeep import BACKFILL
 from balsadb.kv.state.memory_limits import LIMIT, POLICIES, POLICY, of_database
 from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX
 from balsadb.kv.store.key_encoding import key_prefix
 from balsadb.sim.commands import CommandGenerator
+from balsadb.sim.commands.values import EDGES
 from balsadb.sim.search.queries import Queries, Question
 from balsadb.sim.search.vocabulary import Vocabulary
 from balsadb.sim.search.writes import Writes
@@ -148,6 +150,8 @@ class Plan:
                 yield from (Step(Do.ENTRY, (self._about_memory(),), 0, self._time_ms), Step(Do.RECOUNT))
             if self._searches and rng.random() < 0.5:
                 yield from self._about_indexes()
+            if number % 100 == 50:
+                yield from self._around_restarts()
             if remedies := self.generator.remedies():
                 yield self._step(Do.ENTRY, *remedies)
         yield from (Step(Do.WRITE), Step(Do.RESTART), self._audit(), Step(Do.RECOUNT))
@@ -173,6 +177,23 @@ class Plan:
             )
         if rng.random() < 0.2:
             yield self._alone(generator.blocking())
+
+    def _around_restarts(self) -> Iterator[Step]:
+        """Send commands twice: with a wrong word, and after a restart of the cold machine as they are.
+
+        What the warm machine remembers of the first outside its state must not change the second.
+        """
+        rng, generator = self._rng, self.generator
+        for _ in range(20):
+            argv = generator.call() if rng.random() < 0.3 else generator.once(generator.call())
+            if argv[0] == ONCE and len(argv) > 3:
+                argv[3] = rng.choice((argv[2], argv[3])) + rng.choice((b"", LAST))
+                if rng.random() < 0.2:
+                    argv = [b"SESSION", b"KEEPALIVE", argv[1], argv[3]]
+            at = rng.randint(1, 3)
+            word = rng.choice([*argv[at - 1 : at], *argv[at + 1 : at + 2], rng.choice(EDGES)])
+            yield self._alone([*argv[:at], word, *argv[at + 1 :]])
+            yield from (Step(Do.WRITE), Step(Do.RESTART), self._alone(argv))
 
     def _with_lone_reads(self, step: Step) -> Step:
         rng = self._lone_rng

@@ -34,13 +34,7 @@ def run_seed(seed: int) -> Result:
 def run_seeds(first: int, count: int | None, seconds: float | None) -> bool:
     """Run seeds until one of the bounds is reached, or one fails; tell whether none did."""
     counts: Counter[str] = Counter()
-
-    def run_and_count(seed: int) -> Result:
-        result = run_seed(seed)
-        counts.update(result.counts)
-        return result
-
-    has_passed = campaign.run_seeds(first, count, seconds, "searches", run_and_count)
+    has_passed = campaign.run_seeds(first, count, seconds, "searches", run_seed, counts)
     print(describe_counts(counts))
     print(f"aborted searches {counts['aborted searches']}")
     return has_passed

@@ -25,6 +25,7 @@ class Plan:
     def __init__(self, seed: int) -> None:
         self._rng = rng = random.Random(f"searches {seed}")
         vocabulary = Vocabulary(rng, 100 if seed % 20 >= 18 else rng.choice((6, 15, 40)))
+        self._key = vocabulary.key
         self._writes = Writes(vocabulary)
         self._queries = Queries(vocabulary)
         self._level = TRANSPARENT if seed % 2 else NEWEST
@@ -42,6 +43,8 @@ class Plan:
                 self._level = NEWEST
                 yield self._step(Do.ENTRY, to_argv(RAISE_LEVEL, NEWEST))
             yield self._write()
+            if rng.random() < 0.1:
+                yield from self._through_another_database()
             if rng.random() < pace:
                 yield self._step(Do.ENTRY, *self._background())
             if rng.random() < 0.2:
@@ -57,6 +60,19 @@ class Plan:
         question = self._queries.draw(is_logged=True)
         script = in_script([self._writes.command(), question.argv])
         return replace(self._step(Do.ENTRY, script), question=question)
+
+    def _through_another_database(self) -> Iterator[Step]:
+        """Take a document, or the whole database, away and back, with background work in between."""
+        key = self._key()
+        away, back = self._rng.choice(
+            (
+                (to_argv("MOVE", key, 1), to_argv("MOVE", key, 0)),
+                (to_argv("MOVE", key, 1), to_argv("COPY", key, self._key(), "DB", 0, "REPLACE")),
+                (to_argv("SWAPDB", 0, 1),) * 2,
+            )
+        )
+        yield self._step(Do.ENTRY, away, *self._background())
+        yield replace(self._step(Do.ENTRY, back), database=1)
 
     def _background(self) -> list[list[bytes]]:
         if self._level < NEWEST:

@@ -2,6 +2,7 @@
 
 import sys
 
+from fuzz.sizes.campaign import SHORT_SEEDS
 from mutants.catalogue.mutant import ANY_COMMAND, fuzzed, mutant
 
 _SPINNING_READ = (
@@ -41,6 +42,30 @@ COMMANDS = (
             "if databases.counts_bytes:",
             "if databases.counts_bytes and old is not new:",
         ),
+    ),
+    fuzzed(
+        "a copy of a shrunken collection shares its pages",
+        "S4",
+        SHORT_SEEDS,
+        ("kv.types.btree:Tree._add", "if is_unused or not", "if not"),
+        target="sizes",
+    ),
+    fuzzed(
+        "ONCE remembers a malformed sequence number as an ack",
+        "S4",
+        4,
+        (
+            "kv.commands.sessions:run_once",
+            "ack = sequence\n",
+            "ack = sessions.ack = sequence; sessions.ack_word = ack_word\n",
+        ),
+    ),
+    fuzzed(
+        "a read view copies the random seed",
+        "R6",
+        SHORT_SEEDS,
+        ("kv.apply.read_view:ReadView.__init__", "live.seeds", "__import__('copy').copy(live.seeds)"),
+        target="sizes",
     ),
     fuzzed(
         "DEL holds all values at once",
