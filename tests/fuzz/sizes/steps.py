@@ -11,7 +11,7 @@ from balsadb.kv.protocol.features import LENIENT, NEWEST
 from fuzz.commands.steps import Do, Step, is_read
 from fuzz.sizes.values import KINDS, Values
 
-ROUNDS = 100
+ROUNDS = 32
 CHANGE_BYTES = 16 * 1024 * 1024
 """The write budget."""
 OVER_BUDGET = [b"SETRANGE", b"too long", b"%d" % CHANGE_BYTES, b"x"]
@@ -40,26 +40,35 @@ class Plan:
         kinds = random.Random(seed // (len(KINDS) // 2)).sample(list(KINDS), len(KINDS))
         at = 2 * seed % len(KINDS)
         self._kinds = kinds[at : at + 2]
-        self._values = Values(rng, self._kinds)
+        self._values = Values(rng, self._kinds[0])
         self._upgrade = rng.randrange(1, ROUNDS // 2) if seed % 3 == 2 else 0
 
     def __iter__(self) -> Iterator[Step]:
-        rng, values = self._rng, self._values
+        values = self._values
         yield self._step(Do.ENTRY, [RAISE_LEVEL, b"%d" % LENIENT])
         for number in range(ROUNDS):
             if number == self._upgrade:
+                yield from self._resize(grows=False)
                 copy = values.words("COPY this that REPLACE")
                 yield self._step(Do.ENTRY, copy, [RAISE_LEVEL, b"%d" % NEWEST])
                 values.may_copy = True
-            values.turn_to(rng.choice(self._kinds))
-            yield from self._send(values.resize())
-            for _ in range(rng.randrange(3)):
-                yield from self._send([values.transfer()])
-            yield from self._send([values.command() for _ in range(rng.randrange(1, 5))])
-            if rng.random() < 0.3:
-                yield self._undone([*values.resize(), values.transfer(), *values.resize()])
-            yield from (self._step(Do.READ, argv) for argv in values.reads())
+            values.turn_to(self._kinds[number % 2])
+            yield from self._resize(grows=False)
+            yield from self._resize(grows=True)
         yield from (Step(Do.WRITE), Step(Do.RESTART), Step(Do.AUDIT, ([],)), Step(Do.RECOUNT))
+
+    def _resize(self, grows: bool) -> Iterator[Step]:
+        """Resize one key of the kind or both, and use them."""
+        rng, values = self._rng, self._values
+        for _ in range(rng.choice((1, 2, 2, 2))):
+            values.swap_keys()
+            yield from self._send(values.resize(grows))
+        for _ in range(rng.choice((0, 1, 1, 2))):
+            yield from self._send([values.transfer()])
+        yield from self._send([values.command() for _ in range(rng.randrange(1, 6))])
+        if rng.random() < 0.3:
+            yield self._undone([*values.resize(not grows), values.transfer(), *values.resize(grows)])
+        yield from (self._step(Do.READ, argv) for argv in values.reads())
 
     def _send(self, commands: list[list[bytes]]) -> Iterator[Step]:
         """Send commands one by one, or in one entry, transaction or script. A restart may follow."""

@@ -97,33 +97,35 @@ _SCRIPTS = {
 class Values(Draw):
     """Draws commands for one key after another. Each kind has two keys in each of two databases."""
 
-    def __init__(self, rng: random.Random, kinds: list[str]) -> None:
+    def __init__(self, rng: random.Random, kind: str) -> None:
         super().__init__(0)
         self.random = rng
         self.now_ms = FUTURE_MS
         self.may_copy = False
         self._last_id = 0
-        self._shapes = {kind: KINDS[kind].shapes[0] for kind in kinds}
-        self.turn_to(kinds[0])
+        self.turn_to(kind)
 
     def turn_to(self, kind: str) -> None:
-        """Choose the key and the database of the next commands."""
+        """Choose the key, the database and the size of the elements of the next commands."""
         rng = self.random
         self._kind = kind
         self._databases = UNCOMPARED if kind == "json" else COMPARED
         self.database = self._databases[rng.random() < 0.15]
         self._keys = rng.sample([kind.encode() + b"1", kind.encode() + b"2"], 2)
-        if rng.random() < 0.4:
-            self._shapes[kind] = rng.choice(KINDS[kind].shapes)
+        self._shape = rng.choice(KINDS[kind].shapes)
         group = _GROUPS.get(kind, kind.encode())
         self.lines = [line for line in _LINES if COMMANDS[line.split()[0].encode()].group == group]
         self.lines += _OTHERS[kind].split("; ") if kind in _OTHERS else []
 
-    def resize(self) -> list[list[bytes]]:
+    def swap_keys(self) -> None:
+        """Turn to the other key of the kind."""
+        self._keys.reverse()
+
+    def resize(self, grows: bool) -> list[list[bytes]]:
         """Return commands that make the key larger or smaller."""
         rng, kind = self.random, KINDS[self._kind]
-        width, most = self._shapes[self._kind]
-        if rng.random() < 0.55:
+        width, most = self._shape
+        if grows:
             count = rng.choice((most, most, rng.randint(1, most)))
             return self._filled(kind.grow, [(_SHORT, 0), *((width, number) for number in range(count))])
         size = rng.choice((1, 1, 2, 10, rng.randint(1, most)))
@@ -162,7 +164,7 @@ class Values(Draw):
     def _word(self, token: str, *element: str) -> bytes | None:
         """Return what stands for a name in the grammar; None leaves it to `Draw`."""
         rng = self.random
-        width, most = self._shapes[self._kind]
+        width, most = self._shape
         match token:
             case "this" | "that":
                 return self._keys[token == "that"]
