@@ -176,6 +176,8 @@ class Values(Draw):
                 return b'"%b"' % member if token == "text" else member
             case "size":
                 return b"%d" % rng.randrange(most)
+            case "score":  # finite: in Redis' ZINTER, 0 times infinity depends on the sizes of the inputs
+                return b"%g" % (rng.randrange(-20, 200) / 2)
             case "place":
                 return b"%d" % rng.randrange(width * most)
             case "next":
