@@ -26,7 +26,7 @@ from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.tasks import AsyncSteps
 from balsadb.client.transport.aio_sockets import AsyncSockets, Connection
 from balsadb.client.transport.fork import tell_when_forked
-from balsadb.errors import ClientError, CommandError, ReplyLost, UsageError
+from balsadb.errors import ClientError, CommandError, NotApplied, ReplyLost, UsageError
 
 T = TypeVar("T")
 
@@ -198,11 +198,16 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
                     clerk._sockets.cut()
 
     async def _close(self) -> None:
-        """Close this Clerk from within its own event loop."""
+        """Close this Clerk from within its own event loop.
+
+        Calls are taken until the session has closed, so that tasks that were just cancelled can clean up.
+        """
         try:
             await asyncio.gather(self._end_session(), *(other._close() for other in self._others))
         finally:
-            await asyncio.gather(*self._stop(), return_exceptions=True)
+            # If this is cancelled, the others may not have begun to close. `gather` would cancel the futures.
+            if ends := [end for clerk in (self, *self._others) for end in clerk._stop()]:
+                await asyncio.wait(ends)
 
     def _stop(self) -> list[asyncio.Future[None]]:
         """Fail all calls, and return the futures to await until the connections have closed."""
@@ -255,7 +260,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     async def _run(self, operation: Operation[T]) -> T:
         if operation.wait is not None or operation.command.seconds:
             return self._read(operation, await self._wait(operation))
-        if operation.renews and not self._is_closed:
+        if operation.renews:
             return self._read(operation, await self._renew(operation))
         call = self._submit(operation.command, self._here(), self._time_for(operation))
         try:
@@ -318,6 +323,8 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
             clerk._core.abandon(call)
 
     def _another(self) -> Clerk[Any]:
+        if self._is_closed:
+            raise NotApplied("this Clerk is closed")
         other: Clerk[Any] = object.__new__(Clerk)
         vars(other).update(vars(self))
         other._decodes = False  # the Clerk that created this secondary client decodes its replies

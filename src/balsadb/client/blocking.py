@@ -191,9 +191,12 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     def close(self) -> None:
         """Fail the pending calls, and close the session and the connections. Safe to call twice."""
         self._is_closed = True
-        for sockets in dict.fromkeys([self._sockets, *self._primaries.all(), *self._others]):
+        deadline = time.monotonic() + self._options.close_timeout
+        every = dict.fromkeys([self._sockets, *self._primaries.all(), *self._others])
+        # Those with calls go first, since the idle ones wait for the servers to close their sessions.
+        for sockets in sorted(every, key=lambda one: one.is_idle):
             if sockets.process == os.getpid():
-                sockets.close()
+                sockets.close(ends_session=time.monotonic() < deadline)
 
     def __enter__(self) -> Self:
         return self

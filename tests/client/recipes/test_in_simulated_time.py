@@ -10,6 +10,7 @@ import pytest
 from balsadb import BlockingClerk, CommandError, LeaseLost, NotApplied, OutcomeUnknown, UsageError
 from client.recipes.oracle.scenario import Boom
 from client.recipes.oracle.world import FRONTS, LIMITS, LOST, MUTE, REFUSED, STALLED, AsyncClient, World
+from interrupts import Interrupted
 
 LEASES = {
     "lock": lambda client, **options: client.lock("l", **options),
@@ -465,3 +466,61 @@ def test_barriers_and_windows_in_use_go_on_in_a_full_database(client, limit):
         assert await client.call(client.barrier("b", 2).wait, 0) == 0
 
     play(client, program, lambda: client.call(client.barrier("b", 2).wait, 60))
+
+
+# ---------------------------------------------------------------------- cancellation
+
+
+async def hold(client):
+    async with client.lock("other", ttl=300):
+        await asyncio.sleep(300)
+
+
+@pytest.mark.parametrize("outage", [REFUSED, STALLED, MUTE, LOST])
+@pytest.mark.parametrize(
+    "wait",
+    [
+        lambda client: client.lock("l").acquire(),
+        lambda client: client.queue("q").get(),
+        lambda client: client.barrier("b", 2).wait(),
+        hold,
+    ],
+    ids=["lock", "queue", "barrier", "block"],
+)
+def test_a_cancelled_call_waits_for_its_cleanup_for_a_second_at_most(wait, outage):
+    client = AsyncClient(World(), timeout=60)
+
+    async def program():
+        await client.lock("l", ttl=300, renew=False).acquire()
+        client.suffer(outage, 100, after=0.5)
+        began = client.world.now
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(wait(client), 1)
+        assert client.world.now - began < 2.01
+
+    play(client, program)
+
+
+def test_the_cleanup_of_an_interrupted_block_goes_on_in_the_background(client, rival, lease):
+    async def program():
+        async def body():
+            client.suffer(REFUSED, 1e-6)
+            raise Interrupted
+
+        with pytest.raises(Interrupted):
+            await client.within(lease(client, ttl=300), body)
+        assert await rival.call(lease(rival).acquire, timeout=1)
+
+    play(client, program)
+
+
+def test_a_cancelled_party_leaves_the_barrier():
+    client = AsyncClient(World())
+
+    async def program():
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(client.barrier("b", 2).wait(), 1)
+        with pytest.raises(TimeoutError, match="fewer than 2"):
+            await client.barrier("b", 2).wait(timeout=1)
+
+    play(client, program)

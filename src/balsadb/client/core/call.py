@@ -83,7 +83,10 @@ class ClerkOptions:
     session_ttl: float = DEFAULT_TTL
     """How long an idle session lives on the servers. The Clerk renews it after a third of this time."""
     close_timeout: float = 1.0
-    """How long `close` waits for the reply to SESSION CLOSE. An unclosed session expires on its own."""
+    """How long `close` waits for the reply to SESSION CLOSE, and a cancelled recipe for that to its cleanup.
+
+    An unclosed session expires on its own, and so does a lease.
+    """
     fail_fast: bool | None = None
     """Fail as soon as no server is reachable, instead of retrying until the deadline.
 

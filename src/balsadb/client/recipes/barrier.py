@@ -8,10 +8,11 @@ from datetime import timedelta
 from typing import Final
 
 from balsadb.client.protocol.encoding import Word
-from balsadb.client.protocol.operations import Operation, as_it_is, ask
+from balsadb.client.protocol.operations import as_it_is, ask
 from balsadb.client.recipes.renewal import until_renewal
 from balsadb.client.recipes.steps import (
     EXEMPT,
+    PASS_ON,
     AnyClerk,
     InSteps,
     Recipe,
@@ -19,7 +20,7 @@ from balsadb.client.recipes.steps import (
     enduring,
     interruptible,
     key,
-    listen,
+    message,
     milliseconds,
     run,
     until,
@@ -51,6 +52,9 @@ return 0
 """
 )
 
+_WITHDRAW: Final = PASS_ON + " redis.call('HDEL', KEYS[2], ARGV[1])"
+"""For a cancelled party. KEYS: the list that wakes the parties, and the hash of those that wait."""
+
 
 class Barrier(Recipe[AnyClerk]):
     """A reusable barrier for a fixed number of clients: `clerk.barrier("step", 3)`."""
@@ -70,11 +74,17 @@ class Barrier(Recipe[AnyClerk]):
 
         Raises `TimeoutError` after `timeout` seconds; the other parties keep waiting.
         """
-        id = os.urandom(16).hex()
-        leave = ask(as_it_is, b"HDEL", self._keys[0], id)
-        return interruptible(self._wait(id, leave, until(timeout)), leave)
+        return self._wait(os.urandom(16).hex(), until(timeout))
 
-    def _wait(self, id: str, leave: Operation[int], end: float) -> Steps[int]:
+    def _wait(self, id: str, end: float) -> Steps[int]:
+        number = yield from interruptible(
+            self._clerk, self._arrive(id, end), lambda: run(_WITHDRAW, [self._keys[2], self._keys[0]], id)
+        )
+        if number is None:
+            raise TimeoutError(f"fewer than {self.parties} were at the barrier {self._name!r} in time")
+        return number
+
+    def _arrive(self, id: str, end: float) -> Steps[int | None]:
         ttl = self._ttl_ms / 1000
         while True:
             ends_at = time.monotonic() + ttl
@@ -83,7 +93,7 @@ class Barrier(Recipe[AnyClerk]):
                 return number
             left = end - time.monotonic()
             # On timeout, remove this client from the waiting parties. If it was not among them, the barrier
-            # may have just opened, so loop again instead of raising.
-            if left <= 0 and (yield leave):
-                raise TimeoutError(f"fewer than {self.parties} were at the barrier {self._name!r} in time")
-            yield from listen(self._keys[2], min(left, until_renewal(ends_at, ttl)), end)
+            # may have just opened, so loop again instead of giving up.
+            if left <= 0 and (yield ask(as_it_is, b"HDEL", self._keys[0], id)):
+                return None
+            yield from message(self._keys[2], min(left, until_renewal(ends_at, ttl)), end)

@@ -28,6 +28,7 @@ from balsadb.client.recipes.steps import (
     InSteps,
     Managed,
     Steps,
+    clean_up,
     enduring,
     interruptible,
     key,
@@ -134,7 +135,7 @@ class LeasedSlots(Managed[AnyClerk]):
         # The caller is noted at the call, because `asyncio.wait_for` may run the steps in another task.
         id = self._new_id()
         waiting = self._wait(id, until(timeout), self._clerk._caller(), begins_block)
-        return interruptible(waiting, run(_RELEASE, self._keys, id))
+        return interruptible(self._clerk, waiting, lambda: run(_RELEASE, self._keys, id))
 
     def _wait(self, id: str, end: float, caller: object, begins_block: bool) -> Steps[bool]:
         ttl = self._ttl_ms / 1000
@@ -191,11 +192,15 @@ class LeasedSlots(Managed[AnyClerk]):
         self._holds.note_release(hold, caller)
         yield from self._give_back(hold)
 
-    def _give_back(self, hold: Hold) -> Steps[None]:
+    def _give_back(self, hold: Hold, is_cancelled: bool = False) -> Steps[None]:
+        def release() -> Operation[int]:
+            return run(_RELEASE, self._keys, hold.id).pinned(hold.pin)
+
         hold.is_returned = True
-        give_back = run(_RELEASE, self._keys, hold.id).pinned(hold.pin)
         try:
-            if not (yield from interruptible(under_lease(give_back), give_back)):
+            if is_cancelled:
+                yield from clean_up(self._clerk, release)
+            elif not (yield from interruptible(self._clerk, under_lease(release()), release)):
                 raise self._lost()
         finally:
             hold.stop()  # only now, since the release may wait behind a long read
@@ -253,7 +258,7 @@ class LeasedSlots(Managed[AnyClerk]):
         if hold is None or not self._holds.remove(hold):
             return
         try:
-            yield from self._give_back(hold)
+            yield from self._give_back(hold, error is not None and not isinstance(error, Exception))
         except ClientError:
             if error is None:  # don't mask the exception that ended the block
                 raise

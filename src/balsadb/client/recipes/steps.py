@@ -22,7 +22,15 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, T
 from balsadb.client.commands.conversions import Value
 from balsadb.client.protocol.encoding import Word, to_bytes
 from balsadb.client.protocol.operations import Operation, as_it_is, ask
-from balsadb.errors import ClientError, CommandError, LeaseLost, SessionExpired, UsageError
+from balsadb.errors import (
+    ClientError,
+    CommandError,
+    LeaseLost,
+    NotApplied,
+    OutcomeUnknown,
+    SessionExpired,
+    UsageError,
+)
 
 if TYPE_CHECKING:
     from balsadb.client.aio import Clerk
@@ -132,20 +140,40 @@ def only(operation: Operation[T]) -> Steps[T]:
     return result
 
 
-def interruptible(steps: Steps[T], undo: Operation[Any]) -> Steps[T]:
-    """Run `steps`, and also `undo` if the caller is cancelled or interrupted meanwhile.
+def interruptible(clerk: Any, steps: Steps[T], undo: Callable[[], Operation[Any]]) -> Steps[T]:
+    """Run `steps`, and `clean_up` with `undo` if the caller is cancelled or interrupted meanwhile.
 
-    A `ClientError` does not trigger `undo`, which could wait for a second timeout. Whatever `steps` acquired
-    is released anyway when its lease expires.
+    A `ClientError` does not trigger `undo`. Whatever `steps` acquired is released anyway when its lease
+    expires. Don't nest these, since the caller would wait for each cleanup in turn.
     """
     try:
         return (yield from steps)
     except (ClientError, GeneratorExit):
         raise
     except BaseException:
-        with suppress(ClientError):
-            yield undo
+        yield from clean_up(clerk, undo)
         raise
+
+
+def clean_up(clerk: Any, undo: Callable[[], Operation[Any]]) -> Steps[None]:
+    """Give back what a cancelled caller may hold. The operation must be safe to run twice.
+
+    The caller waits for `close_timeout` at most. After that the operation is repeated in the background, so
+    that it still outlasts a failover.
+    """
+    first = undo()
+    first.patience = clerk._options.close_timeout
+    with suppress(ClientError):
+        try:
+            yield first
+        except (NotApplied, OutcomeUnknown):
+            if not clerk._is_closed:
+                clerk._follow_aside(_unobserved(undo()))
+
+
+def _unobserved(operation: Operation[Any]) -> Steps[None]:
+    with suppress(ClientError):
+        yield operation
 
 
 def enduring(operation: Operation[T], end: float) -> Operation[T]:
@@ -182,15 +210,8 @@ def message(messages: bytes, seconds: float, end: float, patience: float = inf) 
         return None
 
 
-def listen(messages: bytes, seconds: float, end: float, patience: float = inf) -> Steps[None]:
-    """Wait for a `message`, and discard it.
-
-    An interrupted pop may have consumed a message, so in that case push a replacement for the other waiters.
-    """
-    yield from interruptible(message(messages, seconds, end, patience), run(_PASS_ON, [messages]))
-
-
-_PASS_ON: Final = EXEMPT + "redis.call('RPUSH', KEYS[1], '') redis.call('PEXPIRE', KEYS[1], 15000)"
+PASS_ON: Final = EXEMPT + "redis.call('RPUSH', KEYS[1], '') redis.call('PEXPIRE', KEYS[1], 15000)"
+"""Script for a cancelled waiter, whose pop may have consumed a `message`: pushes another for the others."""
 
 
 YEARS: Final = 1e9

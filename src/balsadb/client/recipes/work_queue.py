@@ -14,19 +14,21 @@ from balsadb.client.commands.conversions import Value
 from balsadb.client.front import Text
 from balsadb.client.protocol.encoding import Word, to_bytes
 from balsadb.client.protocol.history import Pin
-from balsadb.client.protocol.operations import as_it_is, ask
+from balsadb.client.protocol.operations import Operation, as_it_is, ask
 from balsadb.client.recipes.job import Job
 from balsadb.client.recipes.steps import (
     EXEMPT,
     GRACE,
     NOW,
+    PASS_ON,
     AnyClerk,
     InSteps,
     Recipe,
     Steps,
     enduring,
+    interruptible,
     key,
-    listen,
+    message,
     milliseconds,
     run,
     until,
@@ -143,12 +145,16 @@ class WorkQueue(Recipe[AnyClerk], Generic[AnyClerk, Text]):
             left = end - time.monotonic()
             if left <= 0:
                 return None
+            waiting = message(self._keys[2], min(left, number / 1000), end, left + GRACE)
             try:
-                yield from listen(self._keys[2], min(left, number / 1000), end, left + GRACE)
+                yield from interruptible(self._clerk, waiting, self._pass_on)
             except (NotApplied, OutcomeUnknown):
                 if time.monotonic() < end:
                     raise
                 return None
+
+    def _pass_on(self) -> Operation[None]:
+        return run(PASS_ON, [self._keys[2]])
 
     @InSteps
     def qsize(self) -> Steps[int]:

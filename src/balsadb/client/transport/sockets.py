@@ -67,6 +67,11 @@ class Sockets:
         """Tell whether this thread is inside `call` or `close`, which a signal handler may re-enter."""
         return threading.get_ident() in self._inside
 
+    @property
+    def is_idle(self) -> bool:
+        """Tell whether no thread is inside `call` or `close`."""
+        return not self._inside
+
     def call(self, commands: Sequence[Command], deadline: float) -> list[Call]:
         """Send commands and wait until all are done; return a `Call` with the outcome of each."""
         me = threading.get_ident()
@@ -109,8 +114,11 @@ class Sockets:
             self._unlock()
             raise
 
-    def close(self) -> None:
-        """Fail the pending calls, and close the session and the connections. Safe to call twice."""
+    def close(self, ends_session: bool = True) -> None:
+        """Fail the pending calls, and close the session and the connections. Safe to call twice.
+
+        Without `ends_session` the session is left to expire, so that nothing waits for a server.
+        """
         if self.is_entered:
             self._asked_to_close = True
             self._wake()
@@ -119,7 +127,9 @@ class Sockets:
         try:
             self._inside.add(me)
             with self._lock:
-                closing = None if self._worker else self.core.end_session(time.monotonic())
+                closing = (
+                    self.core.end_session(time.monotonic()) if ends_session and not self._worker else None
+                )
             if closing is not None:
                 self._finish([closing], me)
             with self._lock:

@@ -5,6 +5,7 @@ import random
 from math import inf
 from typing import NamedTuple
 
+from balsadb.client import ClerkOptions
 from balsadb.client.protocol.encoding import Kind
 from balsadb.client.recipes import Recipes
 from balsadb.client.recipes.tasks import AsyncSteps
@@ -136,6 +137,9 @@ class World:
 
 class Client(Recipes):
     """What the recipes need of a Clerk. As in a session, a request is applied once at most."""
+
+    _options = ClerkOptions()
+    _is_closed = False
 
     def __init__(self, world, timeout=10.0):
         self.world = world
