@@ -3,7 +3,8 @@
 import random
 
 from balsadb.client.core.call import Close, Connect, Send
-from balsadb.proxy.client import Clients, ProxyClient
+from balsadb.proxy.client import ProxyClient
+from balsadb.proxy.clients import Clients
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.resp.parser import CommandParser
 from client.model_database import Conversation, Database, array, bulk
@@ -117,24 +118,21 @@ class Driver:
 
 
 class ModelProxy:
-    def __init__(self, for_workers=False, timeout=TIMEOUT):
+    def __init__(self, for_workers=False, timeout=TIMEOUT, resend_guard=True):
         self.node = Node()
-        self.lost_pops = []
+        self.events = []
         self._now = 1.0
         self._drivers = []
         self._programs = []
-        self.clients = Clients(
-            Upstreams(
-                [("node", 1)],
-                timeout,
-                False,
-                random.Random(1),
-                lambda: self._now,
-                self._drive,
-                for_workers=for_workers,
-                on_lost_pop=lambda _, reason: self.lost_pops.append(reason),
-            )
-        )
+        upstreams = Upstreams([("node", 1)], timeout, False, random.Random(1), lambda: self._now, self._drive)
+        self.clients = Clients(upstreams, for_workers, resend_guard, self._log)
+
+    def _log(self, event, **fields):
+        self.events.append((event, fields))
+
+    @property
+    def lost_pops(self):
+        return [fields["reason"] for event, fields in self.events if event == "pop-lost"]
 
     def _drive(self, core, deliver):
         self._drivers.append(Driver(self.node, core, deliver))
@@ -149,7 +147,8 @@ class ModelProxy:
             self._now += STEP_SECONDS
             for driver in self._drivers:
                 driver.turn(self._now)
-            self.clients.upstreams.bindings.sweep(self._now)
+            if self.clients.resends is not None:
+                self.clients.resends.sweep(self._now)
             for program in self._programs:
                 program.client.sweep(self._now)
 

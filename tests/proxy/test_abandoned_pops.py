@@ -2,7 +2,7 @@
 
 import pytest
 
-from balsadb.client.failover.put_back import next_attempt, put_back
+from balsadb.proxy.put_back import next_attempt, put_back
 from proxy.model_proxy import TIMEOUT, ModelProxy
 from proxy.wire import Wire
 
@@ -64,7 +64,7 @@ def test_a_stopping_proxy_undoes_a_pop_after_it_has_closed_the_client(model, con
     codes = [line.split()[0] for line in consumer.read().splitlines()]
     assert codes == [b"-UNKNOWN", b"-CLUSTERDOWN"] * len(around)
     assert consumer.is_connected == (moment == "has left")
-    assert client.connection.ending.has_open_pop
+    assert client.waits.open_pop()
     assert not model.node.data
     model.node.is_down = model.node.fails_after_pop = False
     assert not consumer.read(5)
@@ -135,7 +135,7 @@ def test_a_pop_is_undone_after_the_proxys_own_timeout(seconds, is_down, leaves):
     assert not consumer.read(5)
     assert node.data == QUEUE
     assert consumer.client.is_closed
-    assert model.clients.upstreams.outage.failures == (not leaves)
+    assert model.clients.failures == (not leaves)
 
 
 @pytest.mark.parametrize("is_restored", [False, True])

@@ -1,4 +1,4 @@
-"""Clients that half-close, resend or reconnect at exact moments of an outage."""
+"""Clients that half-close or give up, and a proxy that stops, at exact moments of an outage."""
 
 import pytest
 
@@ -39,52 +39,19 @@ def test_a_client_that_half_closes_in_a_failover_gets_all_replies(proxy):
     assert program.read().endswith(b":1\r\n")
 
 
-@pytest.mark.parametrize("pause", [0, 1])
-def test_its_queued_write_runs_once_if_it_resends(proxy, pause):
-    leave_in_outage(proxy, proxy.connect(), encoded(*QUEUED_WRITE))
-    proxy.node.is_down = False
-    proxy.run(pause)
-    reply = proxy.connect().ask(*QUEUED_WRITE, seconds=2)
-    assert (b"-UNKNOWN" in reply) == bool(pause)
-    assert proxy.node.data[b"n"] == b"1"
-
-
-def test_a_resend_may_overtake_a_read_that_has_reached_a_slow_node(proxy):
+def test_what_is_queued_behind_a_late_reply_is_dropped_once_its_client_has_given_up(proxy):
     program = proxy.connect()
     program.ask(*QUEUED_WRITE)
     proxy.node.is_slow = True
-    assert not program.ask(*QUEUED_WRITE)
+    assert not program.ask("SCAN 0", "INCRBY n 1", "SCAN 0", "INCRBY n 1", seconds=1)
     program.client.end()
     proxy.node.is_slow = False
-    proxy.connect().ask(*QUEUED_WRITE, seconds=5)
-    assert proxy.node.data[b"n"] == b"2"
-
-
-@pytest.mark.parametrize(
-    ("size", "cut", "pause", "count"),
-    [(5000, 0, 0.5, b"1"), (1, 20, 5, b"1"), (1, 0, 0.5, b"2"), (5000, 0, 5, b"2")],
-    ids=["large part", "cut command", "small call", "earlier call"],
-)
-def test_the_answered_first_part_of_a_pipeline_is_not_run_again(proxy, size, cut, pause, count):
-    first = "INCRBY n 1", f"SET a {'x' * size}"
-    rest = encoded("INCRBY m 1")
-    program = proxy.connect()
-    program.client.feed(encoded(*first) + rest[:cut])
-    assert program.read(pause) == b":1\r\n+OK\r\n"
-    leave_in_outage(proxy, program, rest[cut:])
+    proxy.node.is_down = True
+    proxy.run(5)
     proxy.node.is_down = False
-    proxy.connect().ask(*first, "INCRBY m 1")
-    assert proxy.node.data[b"n"] == count
-
-
-def test_a_write_before_an_unanswered_transaction_is_not_run_again(proxy, writer):
-    pipeline = "INCRBY n 1", "MULTI", "INCRBY m 1"
-    proxy.node.is_slow = True
-    assert writer.ask(*pipeline, seconds=LAG_SECONDS + 0.6) == b":1\r\n"
-    writer.client.end()
-    proxy.node.is_slow = False
-    assert proxy.connect().ask(*pipeline, seconds=5).startswith(b"-UNKNOWN")
+    proxy.run(5)
     assert proxy.node.data[b"n"] == b"1"
+    assert program.client.is_closed
 
 
 @pytest.mark.parametrize("later", [["QUIT"], ["PING"] * 8], ids=["goodbye", "steady traffic"])
@@ -134,14 +101,11 @@ def test_a_limit_on_sending_reaches_the_parts_of_a_divided_call():
     assert [part.send_by for part in parts] == [3.0, 3.0]
 
 
-def test_a_failed_set_up_shortens_only_those_of_its_database(proxy):
-    first, same, other = (proxy.connect() for _ in range(3))
-    for program in first, same:
-        program.ask("SELECT 1")
+def test_a_failed_set_up_shortens_no_other(proxy):
+    first, second = proxy.connect(), proxy.connect()
     proxy.node.is_down = True
     assert first.ask("CLIENT SETNAME a", seconds=TIMEOUT + 1).startswith(b"-LOADING")
-    assert same.ask("CLIENT SETNAME b", seconds=2).startswith(b"-LOADING")
-    assert not other.ask("CLIENT SETNAME c", seconds=2)
+    assert not second.ask("CLIENT SETNAME b", seconds=TIMEOUT - 1)
 
 
 @pytest.mark.parametrize(("cut", "pause"), [(0, 0), (20, 0.5)])
@@ -196,19 +160,6 @@ def test_a_stopping_proxy_leaves_only_unsent_writes_to_be_resent(proxy, commands
     assert program.read(0).count(b"-UNKNOWN") == is_sent * commands.count("INCRBY n 1")
     assert program.client.is_closed == is_sent
     assert not program.read(5)
-
-
-@pytest.mark.parametrize(("size", "replies"), [(5000, 20), (1, 1)])
-def test_a_stopping_proxy_waits_longer_only_for_a_large_pipeline(proxy, size, replies):
-    program = proxy.connect()
-    part = encoded(f"SET a {'x' * size}")
-    program.client.feed(part)
-    program.client.stop_when_idle()
-    program.client.stop_unless_sending()
-    for _ in range(19):
-        program.client.feed(part)
-    assert program.read() == b"+OK\r\n" * replies
-    assert program.client.is_closed
 
 
 @pytest.mark.parametrize(("first", "errors"), [("INCRBY n 1", 2), ("BLPOP jobs 0", 2), ("GET a", 0)])

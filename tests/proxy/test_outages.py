@@ -7,7 +7,7 @@ import time
 import pytest
 import redis
 
-from balsadb.client.failover.outages import LINGER_SECONDS
+from balsadb.proxy.policy import LINGER_SECONDS
 from balsadb.testing import LocalCluster
 from local_proxy import local_proxy
 from proxy.wire import Wire, eventually
@@ -38,20 +38,26 @@ def test_the_resend_of_a_write_that_may_have_run_is_not_run(node):
                 assert again.ask_all(*batch)[-1].startswith(b"-UNKNOWN a client has just given up")
         node.resume(1)
         eventually(lambda: proxy.metric("clients") == 0)
+        assert proxy.metric("refused_resends_total") == 4
         with redis.Redis("127.0.0.1", proxy.port) as client:
             assert client.incr("a") in (2, 3)
             assert client.incr("b") in (3, 4, 5)
             assert client.incr("c") in (2, 3)
 
 
-def test_a_write_before_a_blocking_command_is_not_resent(node):
-    with local_proxy(node.servers) as proxy, Wire(proxy.port) as first, Wire(proxy.port) as second:
-        first.send("RPUSH requests one", "BLPOP answers 0")
-        assert first.read() == b":1\r\n"
-        time.sleep(0.5)
-        first.socket.shutdown(socket.SHUT_WR)
-        first.read()
-        assert second.ask("RPUSH requests one").startswith(b"-UNKNOWN")
+def test_the_resend_guard_can_be_turned_off(node):
+    with local_proxy(node.servers, "--no-resend-guard") as proxy, Wire(proxy.port) as first:
+        first.ask("INCR n")
+        node.pause(1)
+        first.send("INCR n")
+        eventually(lambda: proxy.metric("commands_total") == 2)
+        time.sleep(0.6)
+        first.socket.close()
+        with Wire(proxy.port) as second:
+            second.send("INCR n")
+            eventually(lambda: proxy.metric("commands_total") == 3)
+            node.resume(1)
+            assert second.read() in (b":2\r\n", b":3\r\n")
 
 
 def test_a_patient_client_sees_a_pause(node):
@@ -78,17 +84,17 @@ def test_the_commands_of_a_client_that_has_left_are_not_sent_later(node):
             assert [wire.read(), wire.read(), wire.read()] == [b":0\r\n", b":1\r\n", b""]
 
 
-def test_a_worker_gets_only_connection_errors(node):
+def test_set_up_and_blocking_commands_get_connection_errors(node):
     with local_proxy(node.servers, "--timeout", "0.3") as proxy:
         node.kill()
         for command, reply in [
             ("INCR n", b"-CLUSTERDOWN"),
             ("BLPOP jobs 0.1", b""),
-            ("XREAD BLOCK 100 STREAMS events $", b"-LOADING"),
+            ("XREAD BLOCK 100 STREAMS events $", b""),
             ("HELLO 3", b"-LOADING"),
             ("SUBSCRIBE news", b"-LOADING"),
             ("PING", b"-LOADING"),
-            ("HSET worker alive 1", b"-LOADING"),
+            ("INCR n", b"-CLUSTERDOWN"),
         ]:
             with Wire(proxy.port) as wire:
                 assert wire.ask(command).split(b" ")[0] == reply

@@ -62,6 +62,14 @@ def proxy(
             help="All clients are job workers, whose commands wait until an outage is over.",
         ),
     ] = False,
+    resend_guard: Annotated[
+        bool,
+        typer.Option(
+            "--resend-guard/--no-resend-guard",
+            envvar="BALSADB_PROXY_RESEND_GUARD",
+            help="Refuse a new connection's first write if a client has just given up on the same one.",
+        ),
+    ] = True,
 ) -> None:
     """Give any Redis client failover and exactly-once writes.
 
@@ -81,4 +89,16 @@ def proxy(
             "--servers: each client of a proxy sends its own password and database; leave them out"
         )
     tls = from_environment() or target.tls is not None
-    run(ProxyConfig(target.addresses, listen, http_listen, tls, timeout, max_clients, insecure, for_workers))
+    run(
+        ProxyConfig(
+            target.addresses,
+            listen,
+            http_listen,
+            tls,
+            timeout,
+            max_clients,
+            insecure,
+            for_workers,
+            resend_guard,
+        )
+    )

@@ -6,11 +6,17 @@ from collections import deque
 from math import inf
 from typing import Final, Protocol
 
+from balsadb.client.core.call import Call
+from balsadb.client.core.spread.whole import limit_sending
 from balsadb.client.failover.connection import FailoverConnection
 from balsadb.client.failover.routes import NEAR_COMMANDS
 from balsadb.client.failover.state import ConnectionState
-from balsadb.client.failover.workers import Process
-from balsadb.proxy.upstreams import Upstreams
+from balsadb.proxy.clients import Clients
+from balsadb.proxy.policy import LINGER_SECONDS, ClientPolicy
+from balsadb.proxy.states import CLOSED, DISMISSED, DRAINING, GONE, OPEN, REFUSING, Event
+from balsadb.proxy.stopping import MAY_HAVE_RUN, answer_as_not_run, fail_calls
+from balsadb.proxy.waits import Waits
+from balsadb.proxy.workers import SIGNS, is_of_worker
 from balsadb.resp.parser import CommandParser
 
 
@@ -34,48 +40,53 @@ class Output(Protocol):
         ...
 
 
-class Clients:
-    """What the clients of one proxy share."""
-
-    def __init__(self, upstreams: Upstreams) -> None:
-        self.upstreams = upstreams
-        self.commands = 0
-        self.by_id: dict[bytes, FailoverConnection] = {}
-
-
+WAITED_SECONDS: Final = 0.4
+"""A client that ends its input after waiting this long has given up. One that half-closes does so at once."""
 HALF_CLOSED_SECONDS: Final = 30.0
 """How long a read may go on after a half-close. Its node stops it sooner if it has other long reads."""
-DISCONNECT_SECONDS: Final = 5.0
-"""How long a busy client may go on sending, if it must reconnect after a restore."""
+DRAIN_SECONDS: Final = 4.0
+"""How long a busy client may go on sending, when the proxy stops or has reached a restored cluster."""
 _PIECE_BYTES: Final = 64 * 1024
 """Input is parsed this much at a time, when it is needed. Parsed commands take many times the memory."""
+_OPEN: Final = OPEN  # module-level aliases: mypyc looks up an imported name on every use
+_SIGNS: Final = SIGNS
 
 
 class ProxyClient:
-    """Takes one client's bytes, and writes its replies to `output`."""
+    """Takes one client's bytes and the events of its state (`proxy.states`), and writes its replies."""
 
     def __init__(self, clients: Clients, output: Output) -> None:
-        upstreams = clients.upstreams
-        self.is_closed = False
-        self.is_disconnected = False
-        """True once the output is closed. A pop that has timed out may still have to be undone."""
         self.input_bytes = 0
         """Size of the input that waits to be parsed."""
         self._clients = clients
+        self._clock = clients.upstreams.clock
         self._output = output
         self._parser = CommandParser(discards=True)
         self._input: deque[bytes] = deque()
         self._unfinished_bytes = 0
         self._parsed_bytes = 0
         """Size of the input that the commands in the connection's queue have come from, at most."""
-        self._has_ended = False
-        """True once no more input is taken."""
-        self._is_stopping = False
-        self._stop_at = inf
-        self._own = upstreams.dedicated(self)
-        self.connection = FailoverConnection(
-            self._own.core, ConnectionState(), upstreams.timeout, clients.by_id, upstreams, self
-        )
+        self._sent_at = 0.0
+        """When the client last sent anything, apart from input while it waited for a reply."""
+        self._drain_until = inf
+        self._own = clients.upstreams.dedicated(self)
+        settings = ConnectionState()
+        self.policy = ClientPolicy(clients, self._own.core, settings, self)
+        self.connection = FailoverConnection(settings, self.policy, clients.by_id)
+        self.waits = Waits(clients, self.connection.pipeline, self.policy)
+        self.policy.attach(self.connection.pipeline, self.waits)
+        if clients.for_workers:
+            self.policy.wait_like_a_worker()
+
+    @property
+    def is_closed(self) -> bool:
+        """Tell whether the proxy is done with the client."""
+        return self.policy.state is CLOSED
+
+    @property
+    def is_disconnected(self) -> bool:
+        """Tell whether the output is closed. A pop may still have to be undone."""
+        return self.policy.state in (CLOSED, DISMISSED)
 
     @property
     def memory_bytes(self) -> int:
@@ -83,15 +94,17 @@ class ProxyClient:
         waiting = self.input_bytes + (self._parsed_bytes if self.connection.queued else 0)
         return self._parser.memory_bytes + waiting + self.connection.memory_bytes
 
-    def set_process(self, process: Process) -> None:
-        """Say how to ask the system about the client."""
-        if self.connection.remote is not None:
-            self.connection.remote.signs.set_process(process)
+    # ------------------------------------------------------------------ input
 
     def feed(self, data: bytes) -> None:
         """Take input from the client."""
-        if self._has_ended:
+        policy = self.policy
+        if not policy.state.takes_input:
             return
+        now = self._clock()
+        policy.now = now
+        if policy.answered_at >= self._sent_at or not self.connection.replies.due:
+            self._sent_at = now
         size = len(data)
         if self._input or size > _PIECE_BYTES or len(self.connection.queued) > NEAR_COMMANDS:
             for at in range(0, size, _PIECE_BYTES):
@@ -99,9 +112,6 @@ class ProxyClient:
             self.input_bytes += size
         else:
             self._parse(data)
-        now = self._clients.upstreams.clock()
-        if self.connection.remote is not None:
-            self.connection.remote.note_input(now, size, self._unfinished_bytes > 0 and not self._input)
         self._advance(now)
 
     def _parse(self, data: bytes) -> None:
@@ -112,58 +122,111 @@ class ProxyClient:
         self._unfinished_bytes = parser.memory_bytes
         self._clients.commands += len(commands)
         self._parsed_bytes = (self._parsed_bytes if queued else 0) + (before + len(data) if commands else 0)
+        for argv in commands:
+            if argv[0] in _SIGNS and not self.policy.is_worker and is_of_worker(argv):
+                self.policy.wait_like_a_worker()
+                self._clients.note_worker()
         self.connection.enqueue(commands)
         if parser.error is not None or parser.hostile:
             self._drop_input()
 
     def _drop_input(self) -> None:
-        self._has_ended = True
+        self.policy.on(Event.LAST_COMMAND)
         self.input_bytes = 0
         self._input.clear()
 
+    # ------------------------------------------------------------------ the client leaves
+
     def end(self, is_gone: bool = False) -> None:
-        """Note the end of the input. The commands received still run, but none blocks or reads for long."""
-        self._has_ended = True
-        self._note_left(self._clients.upstreams.clock(), is_gone)
+        """Note the end of the input, or a reset. The commands received still run, but none waits for long."""
+        now = self._clock()
+        has_given_up = is_gone or self._has_waited(now)
+        self._own.core.leave(now, 0.0 if is_gone else HALF_CLOSED_SECONDS)
+        self._leave(Event.GIVE_UP if has_given_up else Event.HALF_CLOSE, now)
         self.advance()
 
-    def _note_left(self, now: float, is_gone: bool) -> None:
-        self._own.core.leave(now, 0.0 if is_gone else HALF_CLOSED_SECONDS)
-        self.connection.ending.end(now)
+    def _has_waited(self, now: float) -> bool:
+        return len(self.connection.replies.due) > 0 and now >= self._sent_at + WAITED_SECONDS
+
+    def _leave(self, event: Event, now: float) -> None:
+        policy = self.policy
+        connection = self.connection
+        had_left = policy.state.has_left
+        if not policy.on(event) or self.waits.is_putting_back:
+            return
+        policy.now = now
+        connection.stop_repeating()
+        calls = [pending.call for pending in connection.replies.due]
+        active_at = max(self._sent_at, policy.answered_at)
+        policy.linger(calls, active_at)
+        if calls and not policy.state.gets_pops and calls[0].wait is not None and _is_unserved(calls[0]):
+            self._withdraw()
+        resends = self._clients.resends
+        if (
+            resends is not None
+            and policy.state is GONE
+            and not had_left
+            and now >= active_at + WAITED_SECONDS
+        ):
+            policy.departure = resends.depart(connection.state, calls, self._withdraw, now)
+        self.waits.end()
+
+    def _withdraw(self) -> None:
+        """Send none of the client's commands any more."""
+        self.connection.drop_queued()
+        for pending in [] if self.waits.is_putting_back else self.connection.replies.due:
+            limit_sending(pending.call, -inf)
+
+    def _dismiss(self, now: float) -> None:
+        """Disconnect the client, but find out what its pop has taken."""
+        self._clients.failures += 1
+        self._leave(Event.DISMISS, now)
+        self._withdraw()
+        self._output.close()
+
+    # ------------------------------------------------------------------ the proxy stops, in these steps
 
     def stop_when_idle(self) -> None:
-        """Like `stop`, but take the rest of a pipeline. A library would send all of a cut one again."""
-        self._is_stopping = True
-        self.connection.ending.stop()
-        self.advance()
-
-    def stop_unless_sending(self) -> None:
-        """Like `stop`, unless the client is in the middle of a large pipeline."""
-        remote = self.connection.remote
-        is_sending = remote is not None and remote.is_sending_parts(self._clients.upstreams.clock())
-        if not (is_sending or self._has_ended):
-            self.stop()
+        """End all waits, and take the rest of a pipeline. A library would send all of a cut one again."""
+        self._stop(Event.DRAIN)
 
     def stop(self) -> None:
-        """Take no more input because the proxy stops, and answer the commands received."""
-        self._has_ended = True
-        self.connection.ending.stop()
-        self.advance()
+        """Take no more input, and answer the commands received."""
+        self.connection.stop_repeating()
+        self._stop(Event.LAST_COMMAND)
 
     def refuse_queued(self) -> None:
         """Start no further commands."""
-        self._has_ended = True
-        self.connection.ending.refuse_queued()
-        self.advance()
+        if self.policy.state is GONE:
+            self.connection.drop_queued()
+        self._stop(Event.REFUSE)
 
     def fail_writes(self) -> None:
         """Answer the writes in flight with an error. A library would send them again to the next proxy."""
-        self.connection.ending.fail_writes(self._clients.upstreams.clock())
+        policy = self.policy
+        connection = self.connection
+        pop = self.waits.open_pop()
+        if pop is None and policy.may_have_written():
+            fail_calls(connection, self._clock())
+        elif pop is not None and policy.state.gets_pops and not connection.has_ended:
+            if policy.has_written:
+                connection.replies.ready += pop.reply(MAY_HAVE_RUN)
+                answer_as_not_run(connection)
+                self._output.write(b"".join(connection.take_ready()))
+            self._dismiss(self._clock())
         self.refuse_queued()
+
+    def _stop(self, event: Event) -> None:
+        if not self.policy.state.has_left:
+            self.waits.end()
+        self.policy.on(event)
+        self.advance()
+
+    # ------------------------------------------------------------------ other events
 
     def hold(self, holds: bool) -> None:
         """Run no further commands while the client does not read its replies."""
-        self.connection.hold(holds)
+        self.policy.is_held = holds or not self.policy.state.starts_commands
 
     def pause(self, pauses: bool) -> None:
         """Leave further replies with the node, or take them again."""
@@ -177,76 +240,100 @@ class ProxyClient:
 
     def close(self) -> None:
         """Drop the client now."""
-        if not self.is_closed:
-            self.is_closed = True
+        if self.policy.on(Event.CLOSE):
+            if self.waits.open_pop() is not None:
+                self.waits.report_loss("the proxy has given up before the cluster answered")
             self._drop_input()
             self.connection.close()
             self._own.retire()
-            self._disconnect()
-
-    def _disconnect(self) -> None:
-        self.is_disconnected = True
-        self._output.close()
+            self._output.close()
 
     def sweep(self, now: float) -> None:
         """Do what no event of the client or its connection prompts. Call this periodically."""
+        policy = self.policy
         connection = self.connection
-        if connection.remote is not None and connection.remote.is_forsaken(now):
-            self.close()
-        elif connection.has_ended or now >= connection.repeat_at:
-            self.advance()  # another client may have ended it
-        elif connection.must_reconnect and not self._has_ended:
-            self._make_reconnect(now)
-
-    def _make_reconnect(self, now: float) -> None:
-        """Disconnect the client as a shutdown does, and if possible between two pipelines."""
-        self._stop_at = min(self._stop_at, now + DISCONNECT_SECONDS)
-        remote = self.connection.remote
-        if now >= self._stop_at:
+        if policy.state is OPEN and policy.restores != self._clients.upstreams.cluster.replacements:
+            if policy.answered_at or connection.is_idle:  # else the restored cluster is its first
+                self._drain_until = now + DRAIN_SECONDS
+                self.stop_when_idle()
+        elif policy.state is DRAINING and now >= self._drain_until:
             self.stop()
-        elif remote is not None and not remote.is_sending_parts(now):
-            self.stop_when_idle()
+        elif policy.is_worker and policy.state.has_left and self._waits_in_vain(now):
+            self.close()
+        if connection.has_ended or now >= connection.repeat_at:
+            self.advance()  # another client may have ended it
+
+    def _waits_in_vain(self, now: float) -> bool:
+        """Tell whether the oldest call will not be sent again, and has no element to put back."""
+        due = self.connection.replies.due
+        if not due or self.waits.open_pop() is not None:
+            return False
+        return now > due[0].call.send_by + LINGER_SECONDS and _is_unserved(due[0].call)
 
     def advance(self) -> None:
         """Pass on the replies that have arrived, and run further commands."""
-        if self.is_closed:
+        if self.policy.state is CLOSED:
             return
-        now = self._clients.upstreams.clock()
+        now = self._clock()
         alone = self.connection.replies.alone
         if alone is not None and alone.call.done and self._has_left_its_pop(now):
-            self._note_left(now, False)  # input before the end may still be unread
+            self._leave(Event.GIVE_UP, now)
         self._advance(now)
 
     def _has_left_its_pop(self, now: float) -> bool:
         """Ask the socket, since a proxy that has stalled may find a pop's reply before its client's end."""
-        remote = self.connection.remote
-        if remote is None or remote.has_left or not remote.has_waited(now):
+        if self.policy.state.has_left or not self._has_waited(now):
             return False
-        return self.connection.ending.has_open_pop and self._output.has_unread_end()
+        return self.waits.open_pop() is not None and self._output.has_unread_end()
 
     def _advance(self, now: float) -> None:
         connection = self.connection
+        policy = self.policy
         had_input = self.input_bytes > 0
         connection.advance(now, had_input)
-        while self._input and len(connection.queued) <= NEAR_COMMANDS and not connection.has_ended:
-            if connection.queued and self._parsed_bytes > NEAR_COMMANDS * _PIECE_BYTES:
-                break
-            self.input_bytes -= len(self._input[0])
-            self._parse(self._input.popleft())
-            connection.advance(now, self.input_bytes > 0)
-        is_dismissed = connection.replies.alone is not None and connection.ending.dismiss_if_timed_out(now)
+        if had_input or policy.state is REFUSING:
+            self._take_input(now)
         if connection.has_ended:
             self._drop_input()
         self._own.wake()
-        if connection.replies.ready and not self.is_disconnected:
+        if connection.replies.ready and not (policy.state.has_left and self.is_disconnected):
             self._output.write(b"".join(connection.replies.take_ready()))
-        may_close = self._has_ended or (self._is_stopping and not self._unfinished_bytes)
-        if may_close and connection.is_idle and not self._input:
+        if policy.has_written and connection.is_idle and not self._input:
+            policy.has_written = False
+        if policy.state is not _OPEN and self._is_done():
             error = self._parser.error
             if error is not None and not (connection.has_ended or self._parser.hostile):
                 self._output.write(b"-ERR %b\r\n" % error)
             self.close()
-        elif is_dismissed and not self.is_disconnected:
-            self._disconnect()
+        elif (
+            connection.replies.alone is not None and not policy.state.has_left and self.waits.has_timed_out()
+        ):
+            self._dismiss(now)
+            self._own.wake()
         elif had_input:
             self._output.progressed()
+
+    def _take_input(self, now: float) -> None:
+        """Parse and start as many waiting commands as there is room for, or answer them in a shutdown."""
+        connection = self.connection
+        while True:
+            if self.policy.state is REFUSING and not connection.replies.due:
+                if self.policy.has_written:
+                    answer_as_not_run(connection)
+                else:
+                    connection.drop_queued()
+            if not self._input or len(connection.queued) > NEAR_COMMANDS or connection.has_ended:
+                return
+            if connection.queued and self._parsed_bytes > NEAR_COMMANDS * _PIECE_BYTES:
+                return
+            self.input_bytes -= len(self._input[0])
+            self._parse(self._input.popleft())
+            connection.advance(now, self.input_bytes > 0)
+
+    def _is_done(self) -> bool:
+        is_cut = self.policy.state is DRAINING and self._unfinished_bytes > 0
+        return self.connection.is_idle and not (self._input or is_cut)
+
+
+def _is_unserved(call: Call) -> bool:
+    return bool(call.reason) or not call.first_sent

@@ -43,7 +43,8 @@ class ProxyCollector(Collector):
             ("commands", "Commands received.", proxy.clients.commands),
             ("retries", "Commands sent again.", upstreams.retries),
             ("moves", "Times that a connection left its node.", upstreams.moves),
-            ("failures", "Commands answered with CLUSTERDOWN or UNKNOWN.", proxy.upstreams.outage.failures),
+            ("failures", "Commands answered with CLUSTERDOWN or UNKNOWN.", proxy.clients.failures),
+            ("refused_resends", "Writes that the resend guard has refused.", proxy.clients.refused_resends),
             ("dropped_clients", "Clients refused or closed because of a limit.", proxy.dropped),
         ):
             yield CounterMetricFamily(f"balsadb_proxy_{name}", text, value)

@@ -8,8 +8,8 @@ import errno
 import os
 import random
 import resource
+import select
 import socket
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -20,13 +20,11 @@ from balsadb.client.config.tls import Tls, TlsSetting, client_context, load_cont
 from balsadb.client.core.call import Address, Call
 from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
-from balsadb.client.failover.resends import BACKOFF_SECONDS
 from balsadb.client.transport.aio_sockets import AsyncSockets
 from balsadb.errors import ClientError, UsageError
-from balsadb.proxy.client import Clients, ProxyClient
-from balsadb.proxy.forks import ClientProcess, Forks
+from balsadb.proxy.client import DRAIN_SECONDS, ProxyClient
+from balsadb.proxy.clients import Clients
 from balsadb.proxy.probe import PROBE_SECONDS, probe
-from balsadb.proxy.resets import ResetWatch, has_unread_end
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.server import sockets
 from balsadb.server.runtime import descriptors
@@ -52,12 +50,8 @@ SWEEP_SECONDS: Final = 0.5
 STOP_SWEEP_SECONDS: Final = 0.05
 CLOSING_SECONDS: Final = 1.0
 """A socket stays half-open for this long after its last reply, unless the client closes it."""
-FAILOVER_SECONDS: Final = 2.0
-"""Jedis ends every TCP connection with a reset. So a reset alone shows a timeout only after a longer wait."""
 FINISH_SECONDS: Final = 1.0
-"""How long a stopping proxy takes further input from busy clients."""
-STOP_SECONDS: Final = 4.0
-"""How long it then starts the commands that it has received, and takes the rest of large pipelines."""
+"""How long a stopping proxy starts the commands that it has received, after `DRAIN_SECONDS`."""
 LAST_SECONDS: Final = 2.0
 """How long it then waits for those in flight."""
 UNDO_SECONDS: Final = 17.0
@@ -79,6 +73,7 @@ class ProxyConfig:
     max_clients: int = descriptors.CLIENTS_WANTED
     insecure: bool = False
     for_workers: bool = False
+    resend_guard: bool = True
 
     @property
     def socket_path(self) -> str | None:
@@ -100,17 +95,12 @@ class Proxy:
             random.SystemRandom(),
             self.loop.time,
             self._drive,
-            for_workers=config.for_workers,
             cluster=ClusterMap(
                 lambda text: event_log.say("cluster-changed", "warning", message=text),
                 lambda text: event_log.say("other-shard", "warning", message=text),
             ),
-            on_lost_pop=lambda database, reason: event_log.say(
-                "pop-lost", "warning", database=database, reason=reason
-            ),
         )
-        self.clients = Clients(self.upstreams)
-        self.forks = Forks(time.monotonic)
+        self.clients = Clients(self.upstreams, config.for_workers, config.resend_guard, _warn)
         self.connections: dict[ClientSocket, None] = {}
         self.dropped = 0
         """Number of clients that were refused or closed because of a limit."""
@@ -188,8 +178,8 @@ class Proxy:
     async def _drain(self) -> None:
         """Answer the commands received so far, and close all connections."""
         for step, seconds in (
-            (ProxyClient.stop_when_idle, FINISH_SECONDS),
-            (ProxyClient.stop_unless_sending, STOP_SECONDS),
+            (ProxyClient.stop_when_idle, DRAIN_SECONDS),
+            (ProxyClient.stop, FINISH_SECONDS),
             (ProxyClient.refuse_queued, LAST_SECONDS),
             (ProxyClient.fail_writes, CLOSING_SECONDS),
         ):
@@ -197,9 +187,9 @@ class Proxy:
                 step(connection.client)
             await self._until_no_clients(seconds)
         for connection in list(self.connections):
-            if not connection.client.connection.ending.has_open_pop:
+            if connection.client.waits.open_pop() is None:
                 connection.abort()
-        if pops := sum(one.client.connection.ending.has_open_pop for one in self.connections):
+        if pops := sum(one.client.waits.open_pop() is not None for one in self.connections):
             event_log.say("waiting", "warning", reason="popped elements may have to be put back", pops=pops)
             await self._until_no_clients(UNDO_SECONDS)
         for connection in list(self.connections):
@@ -216,13 +206,12 @@ class Proxy:
 
     def _sweep_clients(self) -> None:
         now = self.loop.time()
-        self.upstreams.outage.note_awake(now, SWEEP_SECONDS)
         for connection in list(self.connections):
             connection.client.sweep(now)
 
     async def _sweep(self) -> None:
         while True:
-            self.upstreams.sweep()
+            self.clients.sweep()
             self._sweep_clients()
             self._limit_buffers()
             members = self.upstreams.cluster.root.members
@@ -260,6 +249,26 @@ def _watch_files(setting: TlsSetting) -> Reloaded[SSLContext] | None:
     return None if context is None else Reloaded((), lambda: context, lambda _: "the system's CAs")
 
 
+def _warn(event: str, /, **fields: int | str) -> None:
+    event_log.say(event, "warning", **fields)
+
+
+def _has_unread_end(transport: asyncio.BaseTransport) -> bool:
+    """Tell whether the end of the input or a reset has arrived. Only Linux sees it behind unread data."""
+    descriptor = transport.get_extra_info("socket").fileno()
+    if hasattr(select, "POLLRDHUP"):
+        poll = select.poll()
+        poll.register(descriptor, select.POLLRDHUP)
+        return bool(poll.poll(0))
+    connection = socket.socket(fileno=descriptor)
+    try:
+        return not connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+    except OSError as error:
+        return not isinstance(error, BlockingIOError)
+    finally:
+        connection.detach()
+
+
 def _remove(path: str) -> None:
     with contextlib.suppress(OSError):
         os.unlink(path)
@@ -274,6 +283,7 @@ class ClientSocket(asyncio.Protocol):
         self._proxy = proxy
         self.client = ProxyClient(proxy.clients, self)
         self._is_reading = True
+        self._has_ended = False
         self._is_lost = False
         self._is_congested = False
         self._pushed_bytes = 0
@@ -281,8 +291,6 @@ class ClientSocket(asyncio.Protocol):
         self._unsent = 0
         self._read_at = 0.0
         """The last sweep at which the client had read something, or had no need to."""
-        self._reset: ResetWatch | None = None
-        """Set if the client has left just after a late reply."""
 
     @property
     def memory_bytes(self) -> int:
@@ -316,7 +324,6 @@ class ClientSocket(asyncio.Protocol):
         self._read_at = proxy.loop.time()
         if len(proxy.connections) < proxy.clients_max:
             proxy.connections[self] = None
-            self.client.set_process(ClientProcess(proxy.forks, transport))
         else:
             proxy.dropped += 1
             self.write(b"-ERR max number of clients reached\r\n")
@@ -328,28 +335,17 @@ class ClientSocket(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """Keep the socket open for the remaining replies."""
-        self._watch_for_reset()
+        self._has_ended = True
         self.client.end()
-        return self._reset is not None or not self.client.is_closed
+        return not self.client.is_closed
 
     def connection_lost(self, error: Exception | None) -> None:
         """Let the commands that were received run to their end."""
         self._is_lost = True
-        may_be_normal = isinstance(error, ConnectionResetError) and self._proxy.config.socket_path is None
-        self._watch_for_reset(FAILOVER_SECONDS if may_be_normal else 0.0)
-        if self._reset is not None:
-            self._reset.note_lost(error)
         self._congest(False)
         if self.client.is_closed:
             self.close()
         self.client.end(is_gone=True)
-
-    def _watch_for_reset(self, timeout_min: float = 0.0) -> None:
-        remote = self.client.connection.remote
-        now = self._proxy.loop.time()
-        if remote is not None and remote.may_have_timed_out(now, timeout_min):
-            self._reset = ResetWatch(self._transport)
-            remote.expect_resend_if(self._reset.is_reset, now)
 
     def pause_writing(self) -> None:
         """Stop running the commands of a client that does not read."""
@@ -384,29 +380,20 @@ class ClientSocket(asyncio.Protocol):
         if self._is_lost:
             self._proxy.connections.pop(self, None)
             return
-        remote = self.client.connection.remote
+        policy = self.client.policy
         loop = self._proxy.loop
-        if self._reset is not None:
-            loop.call_later(CLOSING_SECONDS, self._reset.close)
-            return
-        if remote is None or remote.has_left or loop.time() >= remote.answered_at + CLOSING_SECONDS:
+        if self._has_ended or loop.time() >= policy.answered_at + CLOSING_SECONDS:
             self._transport.close()
-            return
-        if remote.has_late_end:  # a client that has timed out sends no reset once both sides have shut down
-            loop.call_at(remote.answered_at + BACKOFF_SECONDS, self._close_now)
             return
         # A write to a closed socket fails. The client would discard its unread replies, and repeat their
         # commands.
         with contextlib.suppress(OSError):
             self._transport.write_eof()
-        loop.call_at(remote.answered_at + CLOSING_SECONDS, self._close_now)
-
-    def _close_now(self) -> None:
-        (self._reset or self._transport).close()
+        loop.call_at(policy.answered_at + CLOSING_SECONDS, self._transport.close)
 
     def has_unread_end(self) -> bool:
         """Tell whether the client has left, although the event loop has not said so yet."""
-        return self._transport.is_closing() or has_unread_end(self._transport)
+        return self._transport.is_closing() or _has_unread_end(self._transport)
 
     def progressed(self) -> None:
         """Pause or resume reading, by the size of the input that waits."""

@@ -16,8 +16,6 @@ from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
 from balsadb.client.core.session import LONG_TIMEOUT, outlasting_ttl
 from balsadb.client.core.spread.whole import Whole
-from balsadb.client.failover.bindings import Bindings
-from balsadb.client.failover.outages import LostPop, Outage
 from balsadb.client.failover.replies import LARGE_REPLY_BYTES
 from balsadb.client.failover.state import ANONYMOUS, Identity
 from balsadb.client.protocol.encoding import NOTHING, Command, Kind
@@ -145,17 +143,13 @@ class Upstreams:
         clock: Callable[[], float],
         drive: Drive,
         options: ClerkOptions = OPTIONS,
-        for_workers: bool = False,
         cluster: ClusterMap | None = None,
-        on_lost_pop: LostPop | None = None,
     ) -> None:
         self.timeout = timeout
         """How long a command is retried while no node works on it, in seconds."""
         self.clock = clock
         self.drive = drive
-        self.outage = Outage(for_workers, on_lost_pop)
         self.cluster = cluster or ClusterMap()
-        self.bindings = Bindings(self.cluster, self._write)
         self.all: dict[Upstream, None] = {}
         self._reading: dict[Identity, Upstream] = {}
         self._writing: dict[Identity, Upstream] = {}
@@ -207,9 +201,6 @@ class Upstreams:
                 self._asks_as = identity
         return upstream
 
-    def _write(self, identity: Identity, command: Command) -> Call:
-        return self.shared(identity, writes=True).submit(command, None)
-
     def dedicated(self, client: Owner) -> Upstream:
         """Return a connection for one client."""
         return self._make(client)
@@ -235,8 +226,6 @@ class Upstreams:
     def sweep(self) -> None:
         """Close unused shared connections, and keep the member list current. Call this periodically."""
         now = self.clock()
-        self.outage.resends.sweep(now)
-        self.bindings.sweep(now)
         for by_identity in self._reading, self._writing:
             for identity, upstream in list(by_identity.items()):
                 if upstream.core.status.was_shut_out and identity == self._asks_as:

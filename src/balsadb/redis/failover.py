@@ -13,6 +13,7 @@ from typing import Any, Final, Protocol
 import redis
 
 from balsadb.client.failover.connection import FailoverConnection
+from balsadb.client.failover.policy import Policy
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
 from balsadb.client.protocol.encoding import NOTHING
 from balsadb.client.protocol.error_classes import is_of_replaced_history
@@ -69,9 +70,8 @@ class Conversation:
         """Begin with what commands have set in `state`, but without watches and subscriptions."""
         state.drop_pending()
         driver = self.driver
-        self._commands = FailoverConnection(
-            driver.core, state, self._timeout, driver.cluster.by_id, is_worker=rq_worker.is_calling
-        )
+        self._policy = Policy(driver.core, self._timeout, waits_for_room=rq_worker.is_calling)
+        self._commands = FailoverConnection(state, self._policy, driver.cluster.by_id)
         self._unanswered: list[list[bytes]] | None = None  # the latest commands, until a reply is read
         self._inbox: deque[bytes] = deque()  # the replies and messages that the program has yet to read
         self.is_listening = False
@@ -86,7 +86,7 @@ class Conversation:
     def set_timeout(self, seconds: float) -> None:
         """Set the timeout of the calls that follow."""
         self._timeout = seconds
-        self._commands.set_timeout(seconds)
+        self._policy.timeout = seconds
 
     async def prolong(self, seconds: float) -> None:
         """Set a longer timeout, and use sessions that outlast it."""
@@ -166,16 +166,16 @@ class Conversation:
         elif self.is_listening:
             goes_on = connection.state.hears or not connection.is_idle or last == b"PING"
             self.is_listening = goes_on and last != b"RESET"
-        if connection.has_written and connection.is_idle and not self._inbox:
-            connection.forget_writes()
+        if self._policy.has_written and connection.is_idle and not self._inbox:
+            self._policy.has_written = False
         connection.enqueue(commands)
         self._unanswered = commands
         if self._connecting:
-            connection.set_timeout(self._timeout - self._connecting)
+            self._policy.timeout = self._timeout - self._connecting
         self.driver.step(monotonic())
         if self._connecting:
             self._connecting = 0.0
-            connection.set_timeout(self._timeout)
+            self._policy.timeout = self._timeout
 
     def _is_sent(self) -> bool:
         commands = self._commands
@@ -224,7 +224,7 @@ class Conversation:
         """Handle commands that get no reply. An RQ worker writes its records again in a restored cluster."""
         error = self._failure()
         commands = self._unanswered
-        call = self._commands.failed
+        call = self._policy.failed
         watches = bool(self._commands.state.watched)
         await self.end("a call has failed")
         # Only then is it certain that the first attempt won't run after the second.
@@ -240,12 +240,12 @@ class Conversation:
     def _failure(self) -> Exception:
         """Return the reason why no reply is to come."""
         commands = self._commands
-        call = commands.failed
+        call = self._policy.failed
         if call is None or call.error is None:
             if self._gives_up_at < inf:
                 return self._translate(NoServer(self.driver.core.status.describe_servers()))
             return redis.ConnectionError("no reply is to come: the connection was closed")
-        if isinstance(call.error, NotApplied) and commands.has_written:
+        if isinstance(call.error, NotApplied) and self._policy.has_written:
             return translate(OutcomeUnknown(f"a part of the pipeline may have run: {call.error}"))
         if call.wait is not None and isinstance(call.error, OutcomeUnknown):
             return WaitUnknown(str(call.error))

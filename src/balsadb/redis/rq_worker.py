@@ -11,8 +11,10 @@ import sys
 from types import FrameType
 from typing import Final
 
-from balsadb.client.failover.job_formats import RQ_IDEMPOTENT
-
+_IDEMPOTENT: Final = frozenset(
+    b"MULTI EXEC DEL EXPIRE PERSIST HDEL HMSET HSET SADD SREM ZADD ZREM LREM".split()
+)
+"""RQ stores states and heartbeats with these, which leave the same data if they run again."""
 _WORKERS: Final = ["rq", "worker"], ["rq", "scheduler"]
 _LAST_STEPS: Final = "handle_job_success", "handle_job_failure", "handle_job_retry"
 _LIBRARIES: Final = [
@@ -56,4 +58,4 @@ def is_about_to_exit() -> bool:
 
 def may_repeat(commands: list[list[bytes]]) -> bool:
     """Tell whether commands are a worker's own, and idempotent."""
-    return all(argv[0].upper() in RQ_IDEMPOTENT for argv in commands) and is_calling()
+    return all(argv[0].upper() in _IDEMPOTENT for argv in commands) and is_calling()

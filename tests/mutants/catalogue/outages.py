@@ -32,7 +32,7 @@ OUTAGE_BUGS = (
         "the proxy runs the resend of a write that may have run",
         "S3",
         60,
-        ("client.failover.resends:Resends.is_resend", "return True", "return False"),
+        ("proxy.policy:ClientPolicy._is_resend", "return is_resend", "return False"),
         focus=OUTAGES,
     ),
 )

@@ -2,31 +2,24 @@
 
 Reads and writes are pipelined. A command that blocks or changes the connection's state runs alone, so that
 the state to restore after a move is always known. Apart from sessions and CLERK, which need no permission, a
-node gets only commands that the client has sent, the push that returns an undelivered job, and the read that
-checks the declaration of a queue.
+node gets only the commands that the client has sent, and those of the `Policy`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from math import inf
 from typing import Any, Final
 
 from balsadb.client.core.call import Call
-from balsadb.client.core.router import Router
 from balsadb.client.failover.blocking import BlockingCommands
-from balsadb.client.failover.declarations import check_declaration
-from balsadb.client.failover.ending import Ending
 from balsadb.client.failover.held_call import HeldCall
-from balsadb.client.failover.outages import RemoteClient
 from balsadb.client.failover.pipeline import Pipeline
-from balsadb.client.failover.preparations import FOLLOWED, Preparations
+from balsadb.client.failover.policy import Policy
 from balsadb.client.failover.pushes import FLUSH, as_push, is_confirmation
 from balsadb.client.failover.replies import (
     LARGE_REPLY_BYTES,
     Pending,
     Replies,
-    has_failed,
     may_have_written,
 )
 from balsadb.client.failover.routes import (
@@ -37,7 +30,6 @@ from balsadb.client.failover.routes import (
     name_of,
     route_of,
 )
-from balsadb.client.failover.sender import Sender, Sharing
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
 from balsadb.client.failover.state_commands import StateCommands, logs_in
 from balsadb.client.failover.transaction import OK
@@ -57,57 +49,35 @@ class FailoverConnection:
     """
 
     def __init__(
-        self,
-        core: Router,
-        state: ConnectionState,
-        timeout: float,
-        by_id: dict[bytes, FailoverConnection],
-        sharing: Sharing | None = None,
-        owner: Any = None,
-        is_worker: Callable[[], bool] | None = None,
+        self, state: ConnectionState, policy: Policy, by_id: dict[bytes, FailoverConnection]
     ) -> None:
-        """`by_id` has the program's connections that know their CLIENT ID. `owner` is that of all calls.
-
-        Without `sharing` the client is a library in this process. It outlives CLIENT KILL, gets the
-        confirmations of restored subscriptions, and ends at a call that gets no reply. If full disks refuse
-        its write and `is_worker` returns True, the write is repeated for `timeout` seconds.
-        """
-        self.core = core
+        """`by_id` has the program's connections that know their CLIENT ID."""
+        self.core = policy.core
         self.state = state
-        self.failed: Call | None = None
-        """The call at which a library's connection has ended."""
-        self.has_written = False
-        """Set when a write has finished, or was in flight at `close`, that may have run."""
+        self.policy = policy
         self.has_gap = False
         """Set when a connection was lost that had a subscription, or commands that may add one."""
         self.pushed_bytes = 0
         """Total size of the messages received."""
         self.replies = Replies(state)
-        self.remote = None if sharing is None else RemoteClient(sharing.outage, state, self.replies)
-        self._sender = Sender(core, state, timeout, sharing, self.remote, owner)
-        self._pipeline = Pipeline(self._sender, state, self.replies)
-        self.queued = self._pipeline.queued
-        self._state_commands = StateCommands(self._pipeline, self._follow_client)
-        self._blocking = BlockingCommands(self._pipeline)
-        self._transactions = TransactionCommands(self._pipeline, self._state_commands)
-        self._held_call = HeldCall(
-            self._pipeline, is_worker if self.remote is None else self.remote.is_worker
-        )
-        self.ending = Ending(self._pipeline, self._blocking, self._transactions, self._held_call)
-        self._preparations = None if sharing is None else Preparations(self._pipeline, sharing.bindings)
+        self.pipeline = Pipeline(policy, state, self.replies)
+        self.queued = self.pipeline.queued
+        self._state_commands = StateCommands(self.pipeline, self._follow_client)
+        self._blocking = BlockingCommands(self.pipeline)
+        self.transactions = TransactionCommands(self.pipeline, self._state_commands)
+        self._held_call = HeldCall(self.pipeline)
         self._by_id = by_id
-        self._is_held = False
         self._wrong_passwords = 0
         self._redirects = False
         """True at both ends of a CLIENT TRACKING REDIRECT, whose client id does not survive a move."""
         state.set_client_id(b"")
-        self._sender.attach(self)
-        self._pipeline.follow_state()
+        self.core.set_listener(self)
+        self.pipeline.follow_state()
 
     @property
     def has_ended(self) -> bool:
         """Tell whether no more commands are taken."""
-        return self._pipeline.has_ended
+        return self.pipeline.has_ended
 
     @property
     def repeat_at(self) -> float:
@@ -125,56 +95,39 @@ class FailoverConnection:
         return self.replies.alone is not None and self.replies.alone.call.wait is not None
 
     @property
-    def must_reconnect(self) -> bool:
-        """Tell whether a restore may have lost what the client has set up. A worker would lose its job."""
-        if self.remote is None or self._preparations is None:
-            return False
-        return self._preparations.may_be_lost and not self.remote.signs.is_recognized
-
-    @property
     def memory_bytes(self) -> int:
         """Approximate memory of an open transaction and of the commands in flight."""
-        transaction = self._transactions.open
+        transaction = self.transactions.open
         return self.replies.bytes + (0 if transaction is None else transaction.memory_bytes)
 
     def enqueue(self, commands: list[list[bytes]]) -> None:
         """Take further commands, unless the connection has ended."""
-        if not self._pipeline.has_ended:
-            if self.remote is not None and self.remote.signs.tasks and self.is_idle:
-                self.remote.signs.note_commands(commands)
+        if not self.pipeline.has_ended:
             self.queued.extend(commands)
 
     def take_ready(self) -> list[bytes]:
         """Remove and return the replies and messages that are ready."""
         return self.replies.take_ready() if self.replies.ready else []
 
-    def set_timeout(self, seconds: float) -> None:
-        """Set the timeout of further commands."""
-        self._sender.set_timeout(seconds)
-
-    def hold(self, holds: bool) -> None:
-        """Run no further commands while the client does not read its replies."""
-        self._is_held = holds
+    def stop_repeating(self) -> None:
+        """Repeat no failed call from now on, whatever the policy says."""
+        self._held_call.give_up()
 
     def forget_gap(self) -> None:
         """Clear `has_gap`."""
         self.has_gap = False
 
-    def forget_writes(self) -> None:
-        """Clear `has_written`."""
-        self.has_written = False
-
     # ------------------------------------------------------------------ events
 
     def advance(self, now: float, has_more: bool = False) -> None:
         """Take the replies that have arrived, and run further commands. With `has_more` others follow."""
-        self._sender.set_time(now)
+        self.policy.now = now
         replies = self.replies
         due = replies.due
         while True:
             while due and (call := due[0].call).done:
                 if calls := replies.pass_on_plain():
-                    self._note_finished(calls, has_more or self._transactions.open is not None)
+                    self._note_finished(calls, has_more or self.transactions.open is not None)
                 elif replies.is_shared and isinstance(call.error, AuthenticationError):
                     self.stop_sharing()  # that connection's login is stale, which this client's may not be
                 elif call.error is None or not self._held_call.holds(call, now):
@@ -183,51 +136,34 @@ class FailoverConnection:
                     return  # its next attempt is not due yet
             if not self.queued:
                 break
-            if not self._pipeline.refuses:
-                self._run_queued(has_more)
-            elif not self._is_held:
-                self.ending.answer_queued()
-            if not (due and due[0].call.done):  # a resend fails at once
+            self._run_queued(has_more)
+            if not (due and due[0].call.done):  # the policy may have failed a call at once
                 break
-        is_behind_write = self.remote is not None and self.remote.is_behind_write
-        if (is_behind_write or self._transactions.open is not None) and self.is_idle and not has_more:
-            self._end_pipeline(now)
-
-    def _end_pipeline(self, now: float) -> None:
-        """Finish a pipeline that ends in an open transaction, or in a command without a call."""
-        transaction = self._transactions.open
-        if transaction is None or not transaction.is_unanswered or self.has_ended:
-            if self.remote is not None and self.remote.is_behind_write:
-                self.remote.note_end_without_call(now)
-        elif self._pipeline.refuses:
-            self.ending.answer_queued()
-        else:
-            self._transactions.dry_run(transaction)
+        transaction = self.transactions.open
+        if transaction is None or has_more or self.has_ended or self.policy.is_held:
+            return
+        if transaction.is_unanswered and self.is_idle:  # the pipeline ends inside it
+            self.transactions.dry_run(transaction)
 
     def drop_queued(self) -> None:
         """Run no further commands. Those in flight still get their replies."""
-        self._pipeline.end()
+        self.pipeline.end()
 
     def close(self) -> None:
         """Give up all commands. The core is left to the caller."""
         self.drop_queued()
         self._forget_id()
-        if self.remote is not None and self.ending.has_open_pop:
-            self.remote.report_lost_pop("the proxy has given up before the cluster answered")
         for pending in [] if self.replies.is_shared else self.replies.due:
-            self.has_written = self.has_written or may_have_written(pending.call)
-            self._sender.abandon(pending.call)
+            self.policy.has_written = self.policy.has_written or may_have_written(pending.call)
+            self.core.abandon(pending.call)
         self.replies.forget_due()
-        self._sender.detach()
-        if self.remote is not None:
-            self.remote.signs.close()
-        if self._preparations is not None:
-            self._preparations.close()
+        self.core.listen(False)
+        self.core.set_listener(None)
 
     def stop_sharing(self) -> None:
         """Send a command on the own connection, after a shared one has given it up without any effect."""
         if self.replies.is_shared:
-            self.replies.replace_oldest(self._sender.submit(self.replies.due[0].call.command))
+            self.replies.replace_oldest(self.policy.submit(self.replies.due[0].call.command))
 
     # ------------------------------------------------------------- `client.core.call.Listener`
 
@@ -241,7 +177,7 @@ class FailoverConnection:
 
     def restored(self, reply: Any) -> None:
         """Pass on the confirmation of a subscription."""
-        if self.remote is None and is_confirmation(reply):
+        if self.policy.shows_moves and is_confirmation(reply):
             self.replies.push(reply)
 
     def disconnected(self) -> None:
@@ -256,12 +192,12 @@ class FailoverConnection:
 
     def closed_by_node(self, killed: bool) -> None:
         """End a client that was killed, or that would miss messages without a sign."""
-        if self.state.hears or (killed and self.remote is not None):
+        if self.state.hears or (killed and not self.policy.shows_moves):
             for pending in self.replies.due:
                 if not pending.call.done:
                     pending.divert(self._close_at)
                     if not self.replies.is_shared:
-                        self._sender.abandon(pending.call)
+                        self.core.abandon(pending.call)
             self.drop_queued()
 
     def _close_at(self, pending: Pending) -> list[bytes]:
@@ -299,12 +235,7 @@ class FailoverConnection:
     # ------------------------------------------------------------------ finishing commands
 
     def _note_finished(self, calls: list[Call], has_more: bool) -> None:
-        if self._preparations is not None and self._preparations.uses_bindings:
-            self._preparations.note_finished(calls)
-        if self.remote is None:
-            for call in calls:
-                self.has_written = self.has_written or may_have_written(call)
-        elif not self.remote.note_finished(calls, self._sender.now, has_more or len(self.queued) > 0):
+        if not self.policy.note_finished(calls, has_more or len(self.queued) > 0):
             self.drop_queued()
 
     def _finish(self, has_more: bool) -> None:
@@ -314,20 +245,16 @@ class FailoverConnection:
         call = pending.call
         ready = replies.ready
         # The commands of an open transaction are not in the queue. Its own calls run alone.
-        self._note_finished([call], has_more or not (was_alone or self._transactions.open is None))
-        if call.error is None and pending.then is None:
-            if pending.shows:
-                ready.append(call.reply)
-            if len(call.reply) >= LARGE_REPLY_BYTES:
-                self._sender.share_no_more()
-        elif self.remote is None and (has_failed(call) or (call.error and self.core.status.was_shut_out)):
-            self.failed = call
+        self._note_finished([call], has_more or not (was_alone or self.transactions.open is None))
+        if call.error is not None and self.policy.ends_at(call):
             self.close()
         else:
             if was_alone:
-                self._sender.pin(False)
+                self.core.pin(self.state.is_pinned)
+            if call.error is None and pending.then is None and len(call.reply) >= LARGE_REPLY_BYTES:
+                self.policy.stop_sharing()
             output = pending.reply() if pending.then is None else pending.then(pending)
-            ready += output if call.error is None else check_declaration(self._pipeline, pending, output)
+            ready += self.policy.answer(pending, output)
             if isinstance(call.error, AuthenticationError):
                 self._not_logged_in(call)
         if call.is_open and call.session is not None and self.state.caches:
@@ -349,27 +276,25 @@ class FailoverConnection:
     def _run_queued(self, has_more: bool) -> None:
         queued = self.queued
         replies = self.replies
-        while queued and not self._is_held and (not replies.due or replies.has_room):
+        while queued and not self.policy.is_held and (not replies.due or replies.has_room):
             argv = queued.popleft()
             route = route_of(argv)
-            transaction = self._transactions.open
+            transaction = self.transactions.open
             if transaction is not None:
-                started = self._transactions.take(transaction, argv, route)
+                started = self.transactions.take(transaction, argv, route)
             elif route == OTHER:
                 started = self._run_other(name_of(argv[0]), argv)
             else:
-                is_lone = self.remote is not None and not (has_more or queued or replies.due)
-                started = self._pipeline.run(argv, route, is_lone)
+                is_lone = self.policy.shares and not (has_more or queued or replies.due)
+                started = self.pipeline.run(argv, route, is_lone)
             if not started:
                 queued.appendleft(argv)
                 break
-            if self._preparations is not None and argv[0] in FOLLOWED:
-                self._preparations.note_started(argv, transaction is None and len(replies.due) == 1)
 
     def _run_other(self, name: bytes, argv: list[bytes]) -> bool:
         """Run a command of the route `OTHER`. Return False if it has to wait."""
         if name == b"MULTI" and len(argv) == 1 and not self.state.only_listens:
-            self._transactions.begin()
+            self.transactions.begin()
             return True
         if self.replies.due:
             return False
@@ -378,7 +303,7 @@ class FailoverConnection:
             self.drop_queued()
         elif name == b"RESET" and len(argv) == 1:
             self._redirects = False
-            self._transactions.forget_user()
+            self.transactions.forget_user()
             self._state_commands.reset()
         elif name in OF_NODES:
             self.replies.say(
@@ -387,16 +312,16 @@ class FailoverConnection:
         elif name in SUBSCRIBING:
             self._state_commands.subscribe(argv)
         elif name == b"EXEC" and self.state.watched:
-            self._transactions.execute_without_multi(argv)
+            self.transactions.execute_without_multi(argv)
         elif self.state.only_listens or name in (b"EXEC", b"DISCARD", b"MULTI"):
-            self._pipeline.run(argv, ASK)  # it fails
+            self.pipeline.run(argv, ASK)  # it fails
         elif name == b"CLIENT" and len(argv) > 1 and name_of(argv[1]) in ON_OTHERS:
             command = unchecked(Kind.PLAIN, argv)
             command.pin = pin_for(argv)
-            self.replies.expect(self._sender.submit(command))
+            self.replies.expect(self.policy.submit(command))
         elif name in CONNECTION_STATE:
             if logs_in(name, argv):
-                self._transactions.forget_user()
+                self.transactions.forget_user()
             self._state_commands.run(name, argv)
         else:
             self._blocking.run(name, argv)

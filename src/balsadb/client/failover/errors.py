@@ -1,4 +1,4 @@
-"""The failures that only the proxy reports."""
+"""Failures that a policy can put in the place of the core's."""
 
 from __future__ import annotations
 

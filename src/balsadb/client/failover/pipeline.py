@@ -6,14 +6,12 @@ from collections import deque
 from typing import Final
 
 from balsadb.client.core.call import Call
-from balsadb.client.failover.replies import Pending, Replies, Then, failed_call, may_have_written
-from balsadb.client.failover.role import TELL_ROLE, reply_as_primary
+from balsadb.client.failover.policy import Policy
+from balsadb.client.failover.replies import Pending, Replies, Then
 from balsadb.client.failover.routes import ASK, QUICK_ASK, QUICK_READ, QUICK_WRITE, READ, WRITE, is_write_near
-from balsadb.client.failover.sender import Sender
 from balsadb.client.failover.state import ConnectionState
 from balsadb.client.protocol.administration import pin_for
 from balsadb.client.protocol.encoding import Command, Kind, unchecked
-from balsadb.errors import NotApplied, OutcomeUnknown
 from balsadb.kv.protocol.command_slots import NO_SLOT
 
 _READ: Final = Kind.READ
@@ -21,23 +19,18 @@ _ONCE: Final = Kind.ONCE
 _CONFIG_OR_SCRIPT: Final = 6
 """The length of the only names of administrative commands that come here."""
 
-STOPPED: Final = "the proxy has stopped before the cluster answered"
-NOT_RUN: Final = b"-CLUSTERDOWN %b\r\n" % STOPPED.encode()
-MAY_HAVE_RUN: Final = b"-UNKNOWN %b\r\n" % STOPPED.encode()
-
 
 class Pipeline:
     """Starts commands so that they take effect in their order, however often they are retried."""
 
-    def __init__(self, sender: Sender, state: ConnectionState, replies: Replies) -> None:
-        self.sender = sender
+    def __init__(self, policy: Policy, state: ConnectionState, replies: Replies) -> None:
+        self.policy = policy
+        self.core = policy.core
         self.state = state
         self.replies = replies
         self.queued: deque[list[bytes]] = deque()
         self.has_ended = False
         """True once no more commands are taken."""
-        self.refuses = False
-        """True once queued commands no longer run."""
         self._caching = b""
         """An encoded CLIENT CACHING. It applies to the next command, so it is repeated in every attempt."""
 
@@ -53,16 +46,16 @@ class Pipeline:
         if only_listens:
             command.slot = NO_SLOT  # only the connection that has subscribed refuses it
         if is_lone and route in (QUICK_WRITE, QUICK_READ, QUICK_ASK):
-            if (shared := self.sender.share(command)) is not None:
+            if (shared := self.policy.share(command)) is not None:
                 replies.expect(shared, route == QUICK_READ, None, True)
                 return True
         elif route == QUICK_READ and self.queued and not (replies.reads or self.state.listens):
             once = is_write_near(self.queued)
         elif route in (READ, WRITE) and len(argv[0]) == _CONFIG_OR_SCRIPT:
             command.pin = pin_for(argv)
-        call = self.sender.submit(self.cached(command) if self._caching else command, once)
-        if route in (READ, ASK) and self.sender.remote is not None and command.name in TELL_ROLE:
-            replies.expect(call, route == READ, reply_as_primary)
+        call = self.policy.submit(self.cached(command) if self._caching else command, once)
+        if route in (READ, ASK) and self.policy.edited and command.name in self.policy.edited:
+            replies.expect(call, route == READ, Pending.reply)
         else:
             replies.expect(call, route in (QUICK_READ, READ) and not once)
         return True
@@ -72,7 +65,7 @@ class Pipeline:
 
         Without `shows` the call is the client's next command, which CLIENT REPLY applies to.
         """
-        self.sender.pin(True)
+        self.core.pin(True)
         self.replies.expect_alone(
             Pending(call, self.replies.next_shows() if shows is None else shows, False, then), is_shared
         )
@@ -87,24 +80,14 @@ class Pipeline:
         self.has_ended = True
         self.queued.clear()
 
-    def refuse_queued(self) -> None:
-        """Start no further commands, but leave them in the queue to be answered."""
-        self.refuses = True
-
-    def fail_calls(self, reason: str) -> None:
-        """Fail the commands in flight."""
-        for pending in self.replies.due:
-            call = pending.call
-            if not call.done:
-                if not self.replies.is_shared:
-                    self.sender.abandon(call)
-                error = OutcomeUnknown(reason) if may_have_written(call) else NotApplied(reason)
-                pending.call = failed_call(call.command, error, self.sender.now)
-
     def follow_state(self) -> None:
-        """Note that a command which may have changed the state has finished."""
-        self.state.settle()
-        self.sender.follow_state(not self.has_ended)
+        """Make the core restore the present state whenever it moves, after a command may have changed it."""
+        state = self.state
+        state.settle()
+        self.policy.note_state()
+        self.core.listen(state.listens and not self.has_ended)
+        self.core.pin(state.is_pinned)
+        self.core.set_handshake(state.handshake())
 
     def keep_caching(self, encoded: bytes) -> None:
         """Keep a CLIENT CACHING for the next command."""

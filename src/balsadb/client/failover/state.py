@@ -245,10 +245,6 @@ class ConnectionState:
         settings = [slot for slot in self._settings if slot not in _INVISIBLE]
         if self.listens or self.is_pinned or any(slot != b"SELECT" for slot in settings):
             return None
-        return self.bare_identity()
-
-    def bare_identity(self) -> Identity:
-        """Return the identity with this login, protocol and database, whatever else is set."""
         select = self._settings.get(b"SELECT")
         logins, state = self._restoring([select] if select is not None and self.database else [])
         return tuple(_encoded(logins)), tuple(_encoded(state)), self.database

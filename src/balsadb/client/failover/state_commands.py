@@ -13,7 +13,6 @@ from balsadb.client.failover.replies import (
     last_reply,
     leading_replies,
 )
-from balsadb.client.failover.role import reply_as_primary
 from balsadb.client.failover.routes import (
     name_of,
 )
@@ -31,10 +30,10 @@ class StateCommands:
     def __init__(self, pipeline: Pipeline, follow_client: Callable[[list[bytes], bytes], None]) -> None:
         """`follow_client` gets each CLIENT command that has succeeded, and its reply."""
         self._pipeline = pipeline
-        self._sender = pipeline.sender
+        self._policy = pipeline.policy
+        self._core = pipeline.core
         self._replies = pipeline.replies
         self._state = pipeline.state
-        self._remote = pipeline.sender.remote
         self._follow_client = follow_client
 
     def reset(self) -> None:
@@ -42,7 +41,7 @@ class StateCommands:
         self._state.apply([b"RESET"])
         self._pipeline.take_caching()
         self._replies.reset_mode()
-        self._sender.reset()
+        self._core.disconnect("RESET", drop_session=True)  # it belongs to a user, and expires by itself
         self._pipeline.follow_state()
         self._replies.say(b"+RESET\r\n")
 
@@ -51,10 +50,10 @@ class StateCommands:
         command = unchecked(Kind.READ, argv)
         command.led = self._state.confirmations(argv) - 1
         if not self._state.resp3:
-            self._sender.end_session()  # it could not be renewed
+            self._core.end_session(self._policy.now)  # it could not be renewed
         self._pipeline.take_caching()
-        self._sender.route_subscription(argv)
-        self._pipeline.run_alone(self._sender.submit(command), partial(self._subscribed, argv))
+        self._core.listen_at(self._state.slot_of_channels(argv))
+        self._pipeline.run_alone(self._policy.submit(command), partial(self._subscribed, argv))
         self._state.begin(b"SUBSCRIBE")
 
     def _subscribed(self, argv: list[bytes], pending: Pending) -> list[bytes]:
@@ -75,10 +74,10 @@ class StateCommands:
         """Run any other command that may read or change the state."""
         self._state.begin(name)
         if logs_in(name, argv):
-            self._sender.end_session()  # it belongs to the present user
+            self._core.end_session(self._policy.now)  # it belongs to the present user
         if name != b"CLIENT":
             self._pipeline.take_caching()
-        self._sender.route_setting(argv)
+        self._core.allow_any_shard(self._state.suits_any_shard(argv))
         then = partial(self._changed, argv)
         sent = argv
         if name == b"WATCH":
@@ -91,20 +90,15 @@ class StateCommands:
         command = unchecked(Kind.READ, sent)
         if name == b"WATCH" and not self._state.watched:
             command.pin = self._state.begin_watches()
-        timeout = self._sender.timeout
-        if self._remote is not None and name != b"WATCH":
-            timeout = self._remote.timeout_of_set_up(argv, timeout, self._sender.now)
-        self._pipeline.run_alone(self._sender.submit(command, timeout=timeout), then)
+        self._pipeline.run_alone(self._policy.submit(command), then)
 
     def select_silently(self, argv: list[bytes]) -> None:
         """Run a SELECT whose reply the client has already."""
-        call = self._sender.submit(unchecked(Kind.READ, argv))
+        call = self._policy.submit(unchecked(Kind.READ, argv))
         self._pipeline.run_alone(call, partial(self._changed, argv), shows=False)
 
     def _changed(self, argv: list[bytes], pending: Pending) -> list[bytes]:
         call = pending.call
-        if self._remote is not None and not self._remote.has_left:
-            self._remote.note_set_up(argv, has_failed(call), self._sender.now)
         if has_failed(call):
             self._pipeline.end()  # the next commands would run with a state that the client does not expect
         elif call.error is None:
@@ -113,10 +107,7 @@ class StateCommands:
                 self._follow_caching(argv)
                 self._follow_client(argv, call.reply)
         self._pipeline.follow_state()
-        if self._remote is None:
-            return pending.reply()
-        self._remote.signs.note_name(self._state.name)
-        return reply_as_primary(pending) if call.command.name == b"HELLO" else pending.reply()
+        return pending.reply()
 
     def _follow_caching(self, argv: list[bytes]) -> None:
         if name_of(argv[1]) == b"CACHING":
@@ -134,7 +125,7 @@ class StateCommands:
             self._state.watch(keys, [NO_REVISION] * len(keys))
         elif has_failed(call) or is_of_watch_limit(call.refusal):
             self._state.watch(keys[:1], [NO_REVISION])
-            self._sender.disconnect("a WATCH has failed")
+            self._core.disconnect("a WATCH has failed")
         self._pipeline.follow_state()
         return pending.reply(OK if isinstance(revisions, list) else b"")
 

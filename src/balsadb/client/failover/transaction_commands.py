@@ -29,7 +29,7 @@ class TransactionCommands:
     def __init__(self, pipeline: Pipeline, state_commands: StateCommands) -> None:
         self.open: Transaction | None = None
         self._pipeline = pipeline
-        self._sender = pipeline.sender
+        self._policy = pipeline.policy
         self._replies = pipeline.replies
         self._state = pipeline.state
         self._state_commands = state_commands
@@ -58,7 +58,7 @@ class TransactionCommands:
     def execute_without_multi(self, argv: list[bytes]) -> None:
         """Get the error for such an EXEC. It ends the watches if its arguments or its user are the cause."""
         self._pipeline.run_alone(
-            self._sender.submit(unchecked(Kind.READ, argv)), self._executed_without_multi
+            self._policy.submit(unchecked(Kind.READ, argv)), self._executed_without_multi
         )
 
     def _executed_without_multi(self, pending: Pending) -> list[bytes]:
@@ -94,7 +94,7 @@ class TransactionCommands:
 
     def dry_run(self, transaction: Transaction) -> None:
         """Get the replies that the client expects before it sends EXEC."""
-        call = self._sender.submit(transaction.dry_run(self._state.watched))
+        call = self._policy.submit(transaction.dry_run(self._state.watched))
         self._pipeline.run_alone(call, partial(self._dry_run_ended, transaction), shows=False)
 
     def _dry_run_ended(self, transaction: Transaction, pending: Pending) -> list[bytes]:
@@ -126,9 +126,7 @@ class TransactionCommands:
             command.pin = self._state.pin_of_watches()
         if transaction.administrative:
             command.pin = ShardPin(transaction.administrative, command.pin)
-        if self._sender.remote is not None:
-            self._sender.remote.signs.note_transaction(transaction.commands)
-        call = self._sender.submit(command)
+        call = self._policy.submit(command)
         if is_alone:
             self._pipeline.run_alone(call, partial(self._executed_alone, transaction, argv))
         else:
@@ -150,7 +148,7 @@ class TransactionCommands:
             aborted = b"_\r\n" if self._state.resp3 else b"*-1\r\n"
         if self._state.watched:
             if has_failed(call) or call.before is None:
-                self._sender.disconnect("an EXEC has not ended its watches")
+                self._pipeline.core.disconnect("an EXEC has not ended its watches")
             self.end_watches()
         if transaction.select is not None and has_failed(call):
             self._pipeline.end()

@@ -11,7 +11,7 @@ from math import inf
 from balsadb.client.core.call import Call
 from balsadb.client.core.router import Router
 from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.proxy.client import Clients
+from balsadb.proxy.clients import Clients
 from balsadb.proxy.server import SWEEP_SECONDS
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.replica.limits import ReplicaOptions
@@ -46,7 +46,7 @@ class Proxy:
         self.loop.call_later(SWEEP_SECONDS, self._sweep)
 
     def _sweep(self) -> None:
-        self.clients.upstreams.sweep()
+        self.clients.sweep()
         self.loop.call_later(SWEEP_SECONDS, self._sweep)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from balsadb.kv.protocol.reply import Reply
-from balsadb.proxy.client import Clients
+from balsadb.proxy.clients import Clients
 from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.faults import FaultPlan

@@ -9,7 +9,7 @@ from typing import Protocol
 
 from balsadb.client.core.call import Call
 from balsadb.client.core.router import Router
-from balsadb.proxy.client import Clients
+from balsadb.proxy.clients import Clients
 from balsadb.proxy.server import SWEEP_SECONDS
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.raft.types import NodeId
@@ -78,7 +78,7 @@ class ProxyProcess:
         self._plan_pause()
 
     def _sweep(self) -> None:
-        self.clients.upstreams.sweep()
+        self.clients.sweep()
         self.loop.call_later(SWEEP_SECONDS, self._sweep)
 
     def _plan_pause(self) -> None:

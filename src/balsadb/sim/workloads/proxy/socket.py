@@ -6,7 +6,8 @@ import random
 from collections.abc import Callable
 
 from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.proxy.client import Clients, ProxyClient
+from balsadb.proxy.client import ProxyClient
+from balsadb.proxy.clients import Clients
 from balsadb.resp.decode import ReplyParser, encode_command
 from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.failures import SafetyViolation
@@ -44,9 +45,7 @@ class Socket:
             self.send([select, *commands], lambda replies: done(replies[1:]))
             return
         self._expected, self._replies, self._done = len(commands), [], done
-        self._failures_before_pop = (
-            self._clients.upstreams.outage.failures if commands[-1][0] == b"BLPOP" else None
-        )
+        self._failures_before_pop = self._clients.failures if commands[-1][0] == b"BLPOP" else None
         if self.client.is_disconnected:
             self.close()
             return
@@ -94,7 +93,7 @@ class Socket:
 
     def close(self) -> None:
         """Note that the proxy has closed the connection."""
-        may_have_popped = self._failures_before_pop not in (None, self._clients.upstreams.outage.failures)
+        may_have_popped = self._failures_before_pop not in (None, self._clients.failures)
         missing = POP_FAILED if may_have_popped else self._missing
         self._replies += [missing] * (self._expected - len(self._replies))
         self._finish()

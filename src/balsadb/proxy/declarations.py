@@ -8,17 +8,16 @@ from __future__ import annotations
 
 from functools import partial
 
-from balsadb.client.failover.job_formats import declared_bindings
 from balsadb.client.failover.pipeline import Pipeline
 from balsadb.client.failover.replies import Pending, has_met_full_disks
 from balsadb.client.failover.routes import READ
 from balsadb.client.failover.transaction import Transaction
+from balsadb.proxy.workers import declared_bindings
 
 
 def check_declaration(pipeline: Pipeline, finished: Pending, replies: list[bytes]) -> list[bytes]:
     """Return the replies of a finished call, or keep those of a refused declaration until it is checked."""
-    remote = pipeline.sender.remote
-    if not has_met_full_disks(finished.call) or remote is None or not remote.signs.tasks:
+    if not has_met_full_disks(finished.call):
         return replies
     if pipeline.replies.due or pipeline.has_ended or pipeline.state.watched or not finished.shows:
         return replies
@@ -32,7 +31,7 @@ def check_declaration(pipeline: Pipeline, finished: Pending, replies: list[bytes
     header = b"*%d\r\n" % len(bindings)
     unchanged = header * command.is_transaction + b":0\r\n" * len(bindings)
     then = partial(_checked, replies, header + b":1\r\n" * len(bindings), unchanged)
-    pipeline.run_alone(pipeline.sender.submit(check.whole([b"EXEC"], {})), then, shows=False)
+    pipeline.run_alone(pipeline.policy.submit(check.whole([b"EXEC"], {})), then, shows=False)
     return []
 
 

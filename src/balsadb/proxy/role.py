@@ -8,19 +8,11 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from balsadb.client.failover.replies import Pending
-
 TELL_ROLE: Final = frozenset([b"HELLO", b"INFO", b"ROLE"])
 
 _IN_HELLO: Final = b"$4\r\nrole\r\n$7\r\nreplica\r\n"
 _IN_ROLE: Final = re.compile(rb"\*5\r\n\$5\r\nslave\r\n.*(:\d+\r\n)", re.DOTALL)
 _IN_INFO: Final = re.compile(rb"\r\nrole:slave\r\n(?:(?:master|slave)_[^\r]*\r\n)*")
-
-
-def reply_as_primary(pending: Pending) -> list[bytes]:
-    """Return what the client gets for a finished command of `TELL_ROLE`."""
-    call = pending.call
-    return pending.reply(as_primary(call.command.name, call.reply) if call.error is None else b"")
 
 
 def as_primary(name: bytes, reply: bytes) -> bytes:
