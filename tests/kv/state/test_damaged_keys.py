@@ -180,6 +180,23 @@ def test_deleting_the_survivor_corrects_the_number_of_records(is_written):
     keys.assert_sound()
 
 
+def test_a_negative_number_of_records_is_reported_and_deleting_any_damaged_key_corrects_it():
+    keys = Keys("list").twins()
+    keys.fed.batch("COPY a c", "COPY a d")
+    keys.model |= {key: list(keys.model["a"]) for key in "cd"}
+    for key in "abcd":
+        keys.grow(key, 900)
+    for key in "abc":
+        keys.delete(key)
+    keys.restart()
+    keys.finish()
+    assert keys.fed.machine.store.key_count.estimate < 0
+    assert keys.fed.machine.statistics.keys_by_database[0] == keys.fed.read("DBSIZE") == 0
+    assert keys.named() == {"d"}
+    keys.delete("d")
+    keys.assert_sound()
+
+
 def test_logged_commands_below_level_7_use_damaged_keys_as_the_last_release_does():
     keys = Keys("list").twins()
     keys.grow("a", 300)

@@ -41,7 +41,7 @@ class Statistics:
     def keys_by_database(self) -> tuple[int, ...]:
         """The estimated number of keys in each database."""
         records, databases = self._space.store.key_count.estimate, self._space.databases
-        return tuple([max(0, databases.size(database, records)) for database in range(DATABASES)])
+        return tuple([databases.size(database, records) for database in range(DATABASES)])
 
     @property
     def expiring_by_database(self) -> tuple[int, ...]:
@@ -67,4 +67,4 @@ class Statistics:
     def flaws(self) -> list[Flaw]:
         """Check the structure of the state, with a full scan."""
         store = self._space.store
-        return check_structure(store.sorted_items(), self._space.databases, len(store))
+        return check_structure(store.sorted_items(), self._space.databases, store.key_count.exact())

@@ -144,8 +144,7 @@ class Keyspace(RecordSpace):
 
     def __len__(self) -> int:
         """Return the number of keys in the selected database."""
-        # A page that two keys share is subtracted twice.
-        return max(0, self.databases.size(self.database, len(self.records)))
+        return self.databases.size(self.database, len(self.records))
 
     def change_state(self, **fields: Any) -> None:
         """Set fields of `state`."""

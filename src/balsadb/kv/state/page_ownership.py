@@ -85,10 +85,9 @@ def _remove_own_pages(space: RecordSpace, name: bytes, collection: Collection) -
     names = pages_of(space.generation, collection.collection_id)
     numbers = [page_number_of(page) for page in _names_within(space, names) if is_page(page)]
     kept: set[int] = set()
-    if not numbers and not space.in_transaction:
-        # The other key's range deletion may have removed more records than it has counted.
-        _recount(space.store)
-    elif numbers and (len(numbers) != collection.pages or not _has_own_ends(space, name, collection)):
+    if len(numbers) != collection.pages or not _has_own_ends(space, name, collection):
+        if not space.in_transaction:  # the range deletion of another key may have been miscounted
+            _recount(space.store)
         for other in _other_owners(space, name, collection.collection_id):
             kept |= _numbers_in(space, other)
     for number in numbers:

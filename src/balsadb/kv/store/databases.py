@@ -27,7 +27,7 @@ _T = TypeVar("_T")
 
 def keys_among(records: int, databases: Plain) -> int:
     """Return the number of keys in all databases: the number of `records` minus the number of pages."""
-    return records - sum(pages for _, _, pages in databases)
+    return max(0, records - sum(pages for _, _, pages in databases))
 
 
 def _with(row: list[_T], database: int, value: _T) -> list[_T]:
@@ -220,7 +220,7 @@ class Databases:
         """Return how many keys a database has; `records` is the number of all records."""
         if self.generations[database]:
             return self.keys[database]
-        return records - sum(self.keys) - sum(self.pages)
+        return max(0, records - sum(self.keys) - sum(self.pages))  # a shared page is subtracted twice
 
     def find(self, generation: int) -> int | None:
         """Return the number of the database with a given generation; None if that generation was flushed."""
@@ -238,7 +238,9 @@ class Databases:
     def drop(self, database: int, records: int) -> tuple[list[Range], int]:
         """Flush a database by giving it a new generation; return the obsolete key ranges and their record
         count."""
-        count = self.size(database, records) + self.pages[database]
+        count = self.keys[database] + self.pages[database]
+        if not self.generations[database]:
+            count += records - sum(self.keys) - sum(self.pages)
         ranges = names_of(self.generations[database])
         self.generations = _with(self.generations, database, self.allocate_id())
         self.keys, self.pages = _with(self.keys, database, 0), _with(self.pages, database, 0)

@@ -180,7 +180,7 @@ class OverlayStore(Records):
 
     def __len__(self) -> int:
         """Return the number of records, including pages."""
-        return self._grown if self._cleared else len(self._base) + self._grown
+        return self._grown if self._cleared else max(0, len(self._base) + self._grown)
 
     def held_bytes(self, meter: WorkMeter) -> int:
         """Return an estimate of the buffered writes' memory, the same on all replicas."""
