@@ -29,7 +29,7 @@ LIMITS = (
     Limit("R", (Fault.TWICE, Fault.DENIED), RESENDERS, DOWN, PAST_TIMEOUTS, ("during",)),
     # A frozen node accepts a write on an open connection, and runs it later.
     Limit("R", (Fault.TWICE, Fault.DENIED), RESENDERS, ("frozen",), PAST_TIMEOUTS),
-    # Until its first message, a thread's connection looks like a producer's.
+    # Until its first message, a task's connection looks like a producer's.
     Limit("B", (Fault.LOST,), ("proxy-celery-threads",), DOWN, PAST_TIMEOUTS),
 )
 

@@ -56,3 +56,13 @@ def test_a_client_that_is_never_idle_is_disconnected_too(model):
         assert program.read(0.5)
     model.run(1)
     assert not program.is_connected
+
+
+def test_a_worker_is_not_disconnected_between_two_commands_of_a_series(model):
+    program = model.connect()
+    program.ask("GET a", seconds=0.1)
+    restore(model)
+    replies = [program.ask("INCRBY n 1", seconds=0.1) for _ in range(5)]
+    assert all(replies) == model.clients.for_workers
+    model.run(1)
+    assert not program.is_connected

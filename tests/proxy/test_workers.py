@@ -184,6 +184,19 @@ def test_a_job_popped_as_the_outage_begins_is_delivered_or_put_back(proxy, secon
         worker.client.end()
     proxy.run(seconds)
     proxy.node.is_down = False
-    assert (b"next" in worker.read()) != leaves
-    assert proxy.node.data == ({b"jobs": b"next"} if leaves else {})
-    assert worker.client.is_closed == leaves
+    is_delivered = seconds == 1 and not leaves
+    assert (b"next" in worker.read()) == is_delivered
+    assert proxy.node.data == ({} if is_delivered else {b"jobs": b"next"})
+    assert worker.client.is_closed != is_delivered
+
+
+@pytest.mark.parametrize("is_worker", [False, True])
+@pytest.mark.parametrize(("seconds", "is_sent"), [(15, True), (25, False)])
+def test_an_overdue_pop_is_not_sent(proxy, is_worker, seconds, is_sent):
+    consumer = rq_worker(proxy) if is_worker else proxy.connect()
+    proxy.node.data[b"jobs"] = b"job"
+    proxy.node.is_down = True
+    consumer.ask("BLPOP jobs 1", seconds=seconds)
+    proxy.node.is_down = False
+    assert (b"job" in consumer.read()) == is_sent
+    assert consumer.client.is_closed == (b"jobs" in proxy.node.data) == (not is_sent)

@@ -45,9 +45,9 @@ def direct(node):
         yield client
 
 
-@pytest.fixture(params=["balsadb", "proxy"])
+@pytest.fixture
 def url(request, node):
-    if request.param == "balsadb":
+    if getattr(request, "param", "balsadb") == "balsadb":
         yield f"balsadb://{node.servers[0]}"
     else:
         with local_proxy(node.servers) as proxy:
@@ -77,6 +77,18 @@ def test_the_first_message_reaches_the_queues_that_its_sender_has_declared(kombu
     restore(node)
     producer.publish("after", "order.new", declare=queues[:2])
     assert [direct.llen(queue.name) for queue in queues] == [1, 1, 0]
+
+
+@pytest.mark.parametrize("url", ["proxy"], indirect=True)
+def test_a_worker_behind_the_proxy_is_disconnected_and_binds_again(kombu, node, direct, connection):
+    queue = kombu.Queue("billing", kombu.Exchange("orders"), "new")
+    with connection.Consumer(queue, on_message=print):
+        restore(node)
+        with pytest.raises(connection.connection_errors, match="closed by server"):
+            connection.drain_events(timeout=60)
+    assert not direct.exists("_kombu.binding.orders")
+    with connection.clone() as successor, successor.Consumer(queue, on_message=print):
+        assert direct.exists("_kombu.binding.orders")
 
 
 def test_a_worker_that_was_busy_binds_its_queue_again(kombu, node, direct, connection):

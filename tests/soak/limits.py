@@ -20,7 +20,6 @@ KIB = 1024
 CHECKSUMS_KEPT = 256
 HEADERS_KEPT = 160
 SLOW_COMMANDS_KEPT = 8
-TASKS_KEPT = 64
 CHANGE_FEED_BYTES = 2048 * KIB
 
 
@@ -56,13 +55,6 @@ def trim(node: Node, checksums_kept: int = CHECKSUMS_KEPT) -> None:
     checksums = replica.repair._checksums
     for window in checksums.own, *checksums._others.values():
         _trim_checksums(window, checksums_kept)
-
-
-def trim_proxy(proxy) -> None:
-    """Shorten the proxy's list of recent Celery tasks, whose limit is a compiled constant."""
-    tasks = proxy.upstreams.outage.workers.tasks
-    while len(tasks) > TASKS_KEPT:
-        tasks.popitem(last=False)
 
 
 def _trim_headers(headers: Headers) -> None:

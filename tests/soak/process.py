@@ -45,11 +45,10 @@ async def keep_trimming(node) -> None:
         await asyncio.sleep(TRIM_SECONDS)
 
 
-async def collect_garbage(proxy) -> None:
+async def collect_garbage(_proxy) -> None:
     """Run the full collections that Python would run much more rarely. Nodes run none."""
     while True:
         await asyncio.sleep(COLLECTION_SECONDS)
-        limits.trim_proxy(proxy)
         gc.collect()
 
 

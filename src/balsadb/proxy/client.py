@@ -253,15 +253,24 @@ class ProxyClient:
         policy = self.policy
         connection = self.connection
         if policy.state is OPEN and policy.restores != self._clients.upstreams.cluster.replacements:
-            if policy.answered_at or connection.is_idle:  # else the restored cluster is its first
-                self._drain_until = now + DRAIN_SECONDS
-                self.stop_when_idle()
+            self._follow_restore(now)
         elif policy.state is DRAINING and now >= self._drain_until:
             self.stop()
         elif policy.is_worker and policy.state.has_left and self._waits_in_vain(now):
             self.close()
         if connection.has_ended or now >= connection.repeat_at:
             self.advance()  # another client may have ended it
+
+    def _follow_restore(self, now: float) -> None:
+        """Disconnect the client. A worker first finishes a series of commands, or it would lose its job."""
+        policy = self.policy
+        connection = self.connection
+        if not (policy.answered_at or connection.is_idle):
+            return  # the restored cluster is its first
+        self._drain_until = min(self._drain_until, now + DRAIN_SECONDS)
+        is_busy = not connection.is_idle or now < policy.answered_at + WAITED_SECONDS
+        if not (policy.is_worker and is_busy) or connection.is_blocked or now >= self._drain_until:
+            self.stop_when_idle()
 
     def _waits_in_vain(self, now: float) -> bool:
         """Tell whether the oldest call will not be sent again, and has no element to put back."""

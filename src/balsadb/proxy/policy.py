@@ -24,7 +24,7 @@ from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.errors import NotApplied, OutcomeUnknown, SessionExpired
 from balsadb.proxy.clients import Clients
 from balsadb.proxy.declarations import check_declaration
-from balsadb.proxy.resends import RESENT, SET_UP, Departure, Newcomer
+from balsadb.proxy.resends import RESENT, SET_UP, Departure, NewConnection
 from balsadb.proxy.role import TELL_ROLE, as_primary
 from balsadb.proxy.states import DISMISSED, GONE, OPEN, Event, State, following
 from balsadb.proxy.workers import is_rq_record
@@ -72,10 +72,10 @@ class ClientPolicy(Policy):
         self._settings = settings
         self._identity: Identity | None = None
         self._has_blocked = False
-        self._newcomer: Newcomer | None = None
+        self._new: NewConnection | None = None
         self._may_share = True
         if clients.resends is not None and clients.resends.departures:
-            self._newcomer = Newcomer(clients.resends, settings, clients.upstreams.clock())
+            self._new = NewConnection(clients.resends, settings, clients.upstreams.clock())
 
     def attach(self, pipeline: Pipeline, blocker: Blocker) -> None:
         """Take the parts that are made with this policy."""
@@ -118,7 +118,7 @@ class ClientPolicy(Policy):
 
     def submit(self, command: Command, once: bool = False) -> Call:
         """Send a command on the client's own connection, unless it is a resend."""
-        if self._newcomer is not None and self._is_resend(self._newcomer, command):
+        if self._new is not None and self._is_resend(self._new, command):
             return failed_call(command, OutcomeUnknown(RESENT), self.now)
         seconds = self.timeout + (command.seconds and self.core.options.first_wait(command))
         call = self.core.submit(command, self.now + seconds, self.owner, True, once)
@@ -128,10 +128,10 @@ class ClientPolicy(Policy):
                 self.departure.add(call)
         return call
 
-    def _is_resend(self, newcomer: Newcomer, command: Command) -> bool:
-        is_resend = newcomer.is_resend(command, self.now)
-        if newcomer.is_over:
-            self._newcomer = None
+    def _is_resend(self, connection: NewConnection, command: Command) -> bool:
+        is_resend = connection.is_resend(command, self.now)
+        if connection.is_over:
+            self._new = None
         if is_resend:
             self._clients.refused_resends += 1
             self._clients.warn("resend-refused", self._settings.database, RESENT)
@@ -139,7 +139,7 @@ class ClientPolicy(Policy):
 
     def share(self, command: Command) -> Call | None:
         """Send a command on a shared connection, if the client can't tell that from its own."""
-        if self._identity is None or self._newcomer is not None or command.size > SHARED_BYTES_MAX:
+        if self._identity is None or self._new is not None or command.size > SHARED_BYTES_MAX:
             return None
         return self._clients.upstreams.share(self._identity, command, self.owner, self.core)
 

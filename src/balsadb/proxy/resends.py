@@ -136,7 +136,7 @@ class Resends:
                 write.call = None
 
 
-class Newcomer:
+class NewConnection:
     """Compares the first commands of a new connection with the writes that clients have left before."""
 
     def __init__(self, resends: Resends, state: ConnectionState, now: float) -> None:

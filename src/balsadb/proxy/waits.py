@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 from math import inf
+from typing import Final
 
+from balsadb.client.core.spread.whole import limit_sending
 from balsadb.client.core.waiting import NULLS
 from balsadb.client.failover.pipeline import Pipeline
 from balsadb.client.failover.replies import Pending, has_failed, may_have_written
@@ -17,6 +19,9 @@ from balsadb.proxy.policy import LONG_SESSION_SECONDS, ClientPolicy
 from balsadb.proxy.put_back import POPS, next_attempt, put_back
 from balsadb.proxy.states import Event
 from balsadb.proxy.stopping import NOT_RUN
+
+OVERDUE_SECONDS: Final = 20.0
+"""A blocking command ends this long after its own timeout. kombu leaves soon, and mishandles a reply then."""
 
 
 class Waits:
@@ -39,13 +44,15 @@ class Waits:
             self._pipeline.end()
             return
         then = partial(self._unblocked, policy.has_written)
+        overdue_at = policy.now + command.seconds + OVERDUE_SECONDS
         is_pop = name_of(argv[0]) in POPS
         if is_pop:
             pin = Pin(is_fixed=False)
             command.pin = pin
             then = partial(self._popped, argv, pin, policy.has_written)
-            self._wanted_until = inf
+            self._wanted_until = overdue_at if policy.is_worker else inf
         call = policy.submit(command)
+        limit_sending(call, min(call.send_by, overdue_at))
         if is_pop and call.wait is not None:
             call.wait.overtime = LONG_SESSION_SECONDS
         self._pipeline.run_alone(call, then, shows)

@@ -104,7 +104,7 @@ class ProxyProbe(Probe):
         return [client.keeper.session.id.decode() for client in clients if client.keeper.session]
 
     async def measure(self) -> Lines:
-        self.server.upstreams.outage.resends.sweep(math.inf)  # abandoned writes expire after minutes
+        self.server.clients.resends.sweep(math.inf)  # abandoned writes expire after minutes
         return await super().measure()
 
 
