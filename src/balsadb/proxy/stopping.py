@@ -9,8 +9,8 @@ from balsadb.client.failover.replies import failed_call, may_have_written
 from balsadb.errors import NotApplied, OutcomeUnknown
 
 STOPPED: Final = "the proxy has stopped before the cluster answered"
-NOT_RUN: Final = b"-CLUSTERDOWN %b\r\n" % STOPPED.encode()
-MAY_HAVE_RUN: Final = b"-UNKNOWN %b\r\n" % STOPPED.encode()
+NOT_RUN: Final = b"-CLUSTERDOWN the proxy has stopped before the cluster answered\r\n"
+MAY_HAVE_RUN: Final = b"-UNKNOWN the proxy has stopped before the cluster answered\r\n"
 
 
 def fail_calls(connection: FailoverConnection, now: float) -> None:
