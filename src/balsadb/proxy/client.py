@@ -13,6 +13,7 @@ from balsadb.client.failover.routes import NEAR_COMMANDS
 from balsadb.client.failover.state import ConnectionState
 from balsadb.proxy.clients import Clients
 from balsadb.proxy.policy import LINGER_SECONDS, ClientPolicy
+from balsadb.proxy.resends import is_dry_run
 from balsadb.proxy.states import CLOSED, DISMISSED, DRAINING, GONE, OPEN, REFUSING, Event
 from balsadb.proxy.stopping import MAY_HAVE_RUN, answer_as_not_run, fail_calls
 from balsadb.proxy.waits import Waits
@@ -169,6 +170,8 @@ class ProxyClient:
             and now >= active_at + WAITED_SECONDS
         ):
             policy.departure = resends.depart(connection.state, calls, self._withdraw, now)
+            if calls and is_dry_run(calls[0].command):
+                connection.drop_queued()  # its EXEC is not in flight, so a resend would not be recognized
         self.waits.end()
 
     def _withdraw(self) -> None:

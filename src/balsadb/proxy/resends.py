@@ -52,6 +52,11 @@ def is_guarded(command: Command) -> bool:
     return command.kind is Kind.ONCE and not command.seconds
 
 
+def is_dry_run(command: Command) -> bool:
+    """Tell whether a command only checks the part of a transaction that has arrived before its EXEC."""
+    return command.is_transaction and command.name == b"CLERK"
+
+
 def _fingerprint(state: ConnectionState, command: Command) -> int:
     return hash((state.login, state.database, command.lead, command.body))
 
@@ -150,7 +155,7 @@ class NewConnection:
     def is_resend(self, command: Command, now: float) -> bool:
         """Tell whether the next command must not be sent, because an equal one may have run."""
         if not is_guarded(command):
-            self.is_over = self._departure is None and command.name not in SET_UP
+            self.is_over = self._departure is None and not (command.name in SET_UP or is_dry_run(command))
             return False
         fingerprint = _fingerprint(self._state, command)
         if self._departure is None:
