@@ -11,7 +11,7 @@ from balsadb.cli.main import app
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.faults import FaultPlan, draw_for_proxy
 from balsadb.sim.runs import Kind, run_seed
-from balsadb.sim.workloads.proxy.book import COPY, JOURNAL, Book, StreamRead, Told
+from balsadb.sim.workloads.proxy.book import COPY, COUNTER, JOURNAL, Book, StreamRead, Told
 from balsadb.sim.world import World
 
 ALONE = {"proxy": True, "proxy_only": True, "proxy_cuts": 0.05}
@@ -20,8 +20,8 @@ ALONE = {"proxy": True, "proxy_only": True, "proxy_cuts": 0.05}
 class Final:
     """A final state."""
 
-    def __init__(self, journal=b"", copy=None, queue=()):
-        self.values = {JOURNAL: journal, COPY: journal if copy is None else copy}
+    def __init__(self, journal=b"", copy=None, queue=(), count=None):
+        self.values = {JOURNAL: journal, COPY: journal if copy is None else copy, COUNTER: count}
         self.queue = list(queue)
 
     def read(self, argv):
@@ -41,6 +41,8 @@ def book_of(**fields):
         ({"journaled": {b"a,": Told.NOT_DONE}}, Final(b"a,"), "told otherwise"),
         ({"journaled": {b"a,": Told.DONE}}, Final(), "are lost"),
         ({}, Final(b"a,b,", b"b,"), "an update is lost"),
+        ({"counts": [1, 2]}, Final(count=b"1"), "the counter is 1"),
+        ({"counts": [1], "open_counts": 1}, Final(count=b"3"), "the counter is 3"),
         ({"popped": [b"a,"]}, Final(queue=[b"a,"]), "2 times"),
         ({"pushed": {b"a,": Told.DONE, b"b,": Told.DONE}, "open_pops": 1}, Final(), "are lost"),
         ({"stream_reads": [StreamRead((5, 0), (5, 0), [])]}, Final(), "old entry"),
@@ -79,7 +81,7 @@ def test_the_flag_chooses_the_plan_and_a_report_repeats_it(monkeypatch):
 )
 def test_every_task_succeeds_at_a_node_of_each_release(ports):
     results = Counter()
-    wanted = {"update conflict", "transaction discarded", "pop timed out"}
+    wanted = {"update conflict", "transaction discarded", "pop timed out", "count done"}
     wanted |= {f"{task} done" for task in ("strings", "transaction", "update", "push", "pop", "add", "read")}
     wanted |= {"script done"} if "flawless" in ports else set()
     for seed in range(20):

@@ -121,7 +121,7 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     proxy_pauses: float = 0.0
     """Pauses of the proxy's process per minute."""
     flawless: bool = False
-    """No command through the proxy may fail. Only for a plan whose one fault is `proxy_cuts`."""
+    """No command through the proxy may fail. Only for a plan whose only faults are the proxy's."""
     gapless: bool = False
     """Adds the workload of pipelined writes on HEARTBEAT connections, `workloads.gapless`."""
     feeds: bool = False
@@ -334,7 +334,7 @@ def draw_for_proxy(seed: int) -> FaultPlan:
     """Return a plan whose only workload is the proxy. One in five has a healthy cluster."""
     plan, rng = draw(random.Random(seed)), random.Random(f"proxy plan of {seed}")
     if rng.random() < 0.2:
-        plan = FaultPlan(flawless=True, proxy_cuts=0.05)
+        plan = FaultPlan(flawless=True, proxy_cuts=0.05, proxy_pauses=rng.choice((0.0, 30.0)))
     others = ("users", "types", "any_command", "clerks", "gapless", "feeds", "bulk")
     return msgspec.structs.replace(
         plan,

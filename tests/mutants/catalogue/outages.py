@@ -35,4 +35,32 @@ OUTAGE_BUGS = (
         ("proxy.policy:ClientPolicy._is_resend", "return is_resend", "return False"),
         focus=OUTAGES,
     ),
+    mutant(
+        "the proxy sends a write long after its client has left",
+        "S3",
+        60,
+        ("proxy.policy:ClientPolicy.linger", "for call in calls:", "for call in []:"),
+        focus=OUTAGES,
+    ),
+    mutant(
+        "a worker's command times out in the proxy",
+        "S3",
+        60,
+        ("proxy.policy:ClientPolicy.wait_like_a_worker", "self.timeout = inf", "pass"),
+        focus=OUTAGES,
+    ),
+    mutant(
+        "the proxy keeps its clients after a restore",
+        "M4",
+        20,
+        ("proxy.client:ProxyClient.sweep", "self._follow_restore(now)", "pass"),
+        focus=OUTAGES,
+    ),
+    mutant(
+        "the proxy also disconnects the clients that came after a restore",
+        "M4",
+        60,
+        ("proxy.client:ProxyClient.sweep", "policy.restores != self._clients", "0 != self._clients"),
+        focus=OUTAGES,
+    ),
 )

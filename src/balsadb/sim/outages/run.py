@@ -5,18 +5,22 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
+from balsadb.replica.limits import ReplicaOptions
 from balsadb.sim.failures import LivenessViolation
 from balsadb.sim.faults import FaultPlan
 from balsadb.sim.outages.clerk_program import ClerkProgram
 from balsadb.sim.outages.journal import Journal
 from balsadb.sim.outages.outages import Outages
-from balsadb.sim.outages.proxy_program import Proxy, ProxyProgram
+from balsadb.sim.outages.proxy_program import ProxyProgram
 from balsadb.sim.outages.site import ADDRESSES, Site
 from balsadb.sim.trace import Event, extend_hash
+from balsadb.sim.workloads.proxy.server import STALL_SECONDS_MAX, SimulatedProxy
 from balsadb.sim.world import LIVENESS_US
 
 LOST_REPLIES_US = 200_000
 FLIGHT_SECONDS_MAX = 0.005
+DISTURBED_SECONDS_MAX = 1.5
+"""The proxy stalls or restarts at most this long after an outage has begun."""
 
 
 class OutageRun:
@@ -31,6 +35,7 @@ class OutageRun:
         self.journal = Journal(self.site)
         self.faults = 0
         self._rng = rng
+        self._disturbs = rng.random() < 0.3
         self._programs: list[ClerkProgram | ProxyProgram] = []
 
     @property
@@ -50,7 +55,7 @@ class OutageRun:
         site.place(site.own, ADDRESSES)
         if self._rng.random() < 0.8:  # otherwise the programs may meet a cluster without an id
             self._until(site.own.is_formed)
-        self._start_programs()
+        proxy = self._start_programs()
         self._await_service()
         outages = Outages(site, self._rng)
         count = self.plan.outages * self.plan.length
@@ -58,22 +63,37 @@ class OutageRun:
             self.faults += 1
             site.healthy = False
             self._choose_moment()
+            own = site.own
+            if self._disturbs:
+                disturb = self._rng.choice((proxy.stall, proxy.restart))
+                proxy.outside.call_later(self._rng.random() * DISTURBED_SECONDS_MAX, disturb)
             outages.strike(is_last=self.faults == count)
+            if site.own is not own:
+                proxy.note_restore()
             site.healthy = True
             self._await_service()
+            proxy.note_service()
         self.journal.is_closed = True
-        self._until(lambda: not self.journal.pending)
+        self._until(lambda: not (self.journal.pending or proxy.is_busy))
+        proxy.check_log()
         self.journal.check()
         site.own.world.compare_digests()
 
-    def _start_programs(self) -> None:
-        cuts = self.plan.proxy_cuts
-        proxy = Proxy(self.site, self.journal, self._rng, cuts)
+    def _start_programs(self) -> SimulatedProxy:
+        site, journal, rng = self.site, self.journal, self._rng
+        timeout = rng.choice((1.0, 8.0))
+        proxy = SimulatedProxy(
+            site, self.plan, rng, site.draw_addresses(), timeout, site.note, journal.sending
+        )
+        # A command does not time out while a node sends heartbeats for it.
+        seconds_max = timeout + ReplicaOptions().request_timeout_ms / 1000
+        seconds_max += self._disturbs * self.plan.outages * STALL_SECONDS_MAX
         for number in (1, 2):
-            self._programs.append(ClerkProgram(f"Clerk {number}", self.site, self.journal, self._rng, cuts))
-            self._programs.append(ProxyProgram(f"proxy client {number}", proxy, self.journal, self._rng))
+            self._programs.append(ClerkProgram(f"Clerk {number}", site, journal, rng, self.plan.proxy_cuts))
+            self._programs.append(ProxyProgram(f"proxy client {number}", proxy, journal, rng, seconds_max))
         for program in self._programs:
             program.think()
+        return proxy
 
     def _choose_moment(self) -> None:
         """Wait until a call is in flight, or until several have run whose replies are lost."""

@@ -16,6 +16,8 @@ JOURNAL = b"{p}:journal"
 COPY = b"{p}:copy"
 """Gets the same values, some by a read and a SET under WATCH."""
 QUEUE = b"{p}:queue"
+COUNTER = b"{p}:counter"
+"""All applications increment it, so that their writes are equal."""
 STREAM = b"{c}:stream"
 """It moves only if home is spread twice."""
 
@@ -54,7 +56,11 @@ class Book:
         self.pushed: dict[bytes, Told] = {}
         self.popped: list[bytes] = []
         self.open_pops = 0
-        """Number of pops that may have taken an element which no client got."""
+        """Number of pops whose element the proxy has reported as lost, or has sent to a closed socket."""
+        self.counts: list[int] = []
+        """The replies to increments."""
+        self.open_counts = 0
+        """Number of increments that may have run without a reply."""
         self.added: dict[bytes, EntryId] = {}
         """The acknowledged entries of the stream, by value."""
         self.stream_reads: list[StreamRead] = []
@@ -71,17 +77,28 @@ class Book:
         assert isinstance(queue, list)
         left = [element for element in queue if isinstance(element, bytes)]
         _check_once(self.popped + left, self.pushed, self.open_pops)
+        self._check_count(int(_string(final, COUNTER, database) or 0))
         for first, known, later in self.stream_reads:
             if first <= known:
                 raise SafetyViolation("proxy", f"XREAD from $ returns the old entry {first}")
             if missed := [value for value in later if self.added.get(value, first) < first]:
                 raise SafetyViolation("proxy", f"XREAD from $ has missed {missed}")
 
+    def _check_count(self, count: int) -> None:
+        done = len(self.counts)
+        if len(set(self.counts)) < done or not done <= count <= done + self.open_counts:
+            problem = f"{done} increments have returned and {self.open_counts} are open"
+            raise SafetyViolation("proxy", f"{problem}, but the counter is {count} after {self.counts}")
 
-def _values(final: Readable, key: bytes, database: int) -> list[bytes]:
+
+def _string(final: Readable, key: bytes, database: int) -> bytes:
     value = final.read(signed([b"GET", key], database))
     assert isinstance(value, bytes | None)
-    return [piece + SEPARATOR for piece in (value or b"").split(SEPARATOR)[:-1]]
+    return value or b""
+
+
+def _values(final: Readable, key: bytes, database: int) -> list[bytes]:
+    return [piece + SEPARATOR for piece in _string(final, key, database).split(SEPARATOR)[:-1]]
 
 
 def _check_once(found: list[bytes], told: dict[bytes, Told], lost_max: int) -> None:

@@ -1,111 +1,141 @@
-"""One connection of an application to the proxy, in place of `proxy.server.ClientSocket`."""
+"""A client's end of a connection to the proxy."""
 
 from __future__ import annotations
 
 import random
+from collections import deque
 from collections.abc import Callable
+from math import inf
 
 from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.proxy.client import ProxyClient
-from balsadb.proxy.clients import Clients
-from balsadb.resp.decode import ReplyParser, encode_command
-from balsadb.sim.env.loop import ProcessLoop
-from balsadb.sim.failures import SafetyViolation
+from balsadb.sim.workloads.proxy.connection import Connection
+from balsadb.sim.workloads.proxy.server import SimulatedProxy
 
 NOT_RUN = ErrorReply(b"CLUSTERDOWN the proxy has closed the connection")
 """Stands for a missing reply. A proxy that closes a connection has answered every command that it has run."""
-ABORTED = ErrorReply(b"UNKNOWN the connection was aborted")
-POP_FAILED = ErrorReply(b"UNKNOWN the proxy has closed the connection of a blocked command that failed")
+ABANDONED = ErrorReply(b"UNKNOWN the client has given up, or was dropped")
+WORKER = [b"HSET", b"rq:worker:1", b"state", b"idle"]
+"""Makes a connection a worker's."""
 
 
 class Socket:
-    """Sends commands to a `ProxyClient`, one pipeline at a time, and is its `Output`."""
+    """Sends one pipeline at a time, and gives up after `timeout` seconds without all its replies."""
 
-    def __init__(self, clients: Clients, loop: ProcessLoop, rng: random.Random, database: int = 0) -> None:
-        self._database = database
-        """The database that is still to be selected; 0 for none."""
-        self.client = ProxyClient(clients, self)
+    def __init__(
+        self, proxy: SimulatedProxy, rng: random.Random, set_up: list[list[bytes]], timeout: float = inf
+    ) -> None:
+        """The commands of `set_up` precede the first pipeline."""
+        self.connection: Connection | None = None
+        """The proxy's end, once it has accepted the connection."""
         self.is_ending = False
-        """True once the connection is being ended on purpose, so that commands may fail."""
-        self._clients = clients
-        self._failures_before_pop: int | None = None
-        """The proxy's count of failed commands when the current BLPOP was sent."""
-        self._loop = loop
+        """True once the client sends nothing more."""
+        self.is_closed = False
+        """True once it gets nothing more."""
+        self._proxy = proxy
         self._rng = rng
-        self._parser = ReplyParser()
-        self._missing = NOT_RUN
+        self._set_up = set_up
+        self._timeout = timeout
+        self._unread: deque[Callable[[Connection], None]] = deque()
+        """What the client has done, and the proxy has not seen yet."""
         self._expected = 0
         self._replies: list[Reply] = []
         self._done: Callable[[list[Reply]], None] | None = None
+        self._act(lambda _: None)
+
+    def _act(self, action: Callable[[Connection], None]) -> None:
+        self._unread.append(action)
+        self._proxy.when_awake(self._read)
+
+    def _read(self) -> None:
+        self.connection = self.connection or self._proxy.accept(self)
+        self._unread.popleft()(self.connection)
+
+    @property
+    def is_usable(self) -> bool:
+        """Tell whether another pipeline may be sent."""
+        return not (self.is_ending or self.is_closed)
+
+    @property
+    def is_blocked(self) -> bool:
+        """Tell whether the proxy has sent a blocking command for the client."""
+        return self.connection is not None and self.connection.client.connection.is_blocked
+
+    @property
+    def send_by(self) -> float:
+        """When the proxy must have sent the client's commands, or drop them."""
+        return inf if self.connection is None else self.connection.transcript.send_by
+
+    def is_guarded_after(self, former: Socket) -> bool:
+        """Tell whether rule 5 covers this connection's resend of the only write that another has left."""
+        old, new = former.connection, self.connection
+        if old is None or new is None or old.clients is not new.clients:
+            return False
+        return new.transcript.must_guard(old.transcript.departure)
 
     def send(self, commands: list[list[bytes]], done: Callable[[list[Reply]], None]) -> None:
         """Send a pipeline, sometimes in two pieces. `done` gets a reply for each command."""
-        if self._database:
-            select, self._database = [b"SELECT", b"%d" % self._database], 0
-            self.send([select, *commands], lambda replies: done(replies[1:]))
+        skipped = len(self._set_up)
+        commands = self._set_up + commands
+        self._set_up = []
+        self._expected = len(commands)
+        self._replies = []
+        self._done = lambda replies: done(replies[skipped:])
+        if not self.is_usable:
+            self._finish(NOT_RUN)
             return
-        self._expected, self._replies, self._done = len(commands), [], done
-        self._failures_before_pop = self._clients.failures if commands[-1][0] == b"BLPOP" else None
-        if self.client.is_disconnected:
-            self.close()
-            return
-        data = b"".join(map(encode_command, commands))
-        split = self._rng.randrange(len(data)) if self._rng.random() < 0.2 else 0
-        for piece in filter(None, (data[:split], data[split:])):
-            self._loop.call_soon(self.client.feed, piece)
+        split = self._rng.random() if self._rng.random() < 0.2 else 0.0
+        self._act(lambda connection: connection.feed(commands, split))
+        if self._timeout < inf:
+            self._proxy.outside.call_later(self._timeout, self._time_out, self._done)
 
-    @property
-    def is_answered(self) -> bool:
-        """Whether the last pipeline has all its replies."""
-        return self._done is None
+    def _time_out(self, done: Callable[[list[Reply]], None]) -> None:
+        if done is self._done:
+            leave = self._rng.choice((self.close, self.close, self.reset))
+            self._proxy.note(f"client times out: {leave.__name__}")
+            leave()
 
     def half_close(self) -> None:
         """Send nothing more, but read the remaining replies."""
-        self.is_ending = True
-        self.client.end()
-
-    def stop(self) -> None:
-        """End the connection as a proxy does that is stopped."""
-        self.is_ending = True
-        self.client.stop()
-
-    def abort(self) -> None:
-        """End the connection as a proxy does whose limits the client has exceeded."""
-        if not self.client.is_closed:
-            self.is_ending, self._missing = True, ABORTED
-            self.client.close()
-
-    def congest(self, is_congested: bool) -> None:
-        """Act as the proxy does when the client stops reading, or goes on."""
-        self.client.hold(is_congested)
-        self.client.pause(is_congested)
-        self.client.advance()
-
-    # ------------------------------------------------------------------ `proxy.client.Output`
-
-    def write(self, data: bytes) -> None:
-        """Take replies."""
-        self._replies += self._parser.feed(data)
-        if self._done is None or len(self._replies) > self._expected:
-            raise SafetyViolation("proxy", f"{data!r} has more replies than there were commands")
-        if len(self._replies) == self._expected:
-            self._finish()
+        if not self.is_ending:
+            self.is_ending = True
+            self._act(lambda connection: connection.end(False))
 
     def close(self) -> None:
-        """Note that the proxy has closed the connection."""
-        may_have_popped = self._failures_before_pop not in (None, self._clients.failures)
-        missing = POP_FAILED if may_have_popped else self._missing
-        self._replies += [missing] * (self._expected - len(self._replies))
-        self._finish()
+        """Read nothing more either. To the proxy that looks like a half-close."""
+        self.half_close()
+        self.closed(True)
 
-    def has_unread_end(self) -> bool:
-        """Return False: the proxy learns of an end at once."""
-        return False
+    def reset(self) -> None:
+        """Close the connection with a reset."""
+        self.is_ending = True
+        self._act(lambda connection: connection.end(True))
+        self.closed(True)
 
-    def progressed(self) -> None:
-        """Do nothing: the input is never large."""
+    def abort(self) -> None:
+        """Exceed a limit of the proxy."""
+        self._act(Connection.abort)
 
-    def _finish(self) -> None:
-        done, self._done = self._done, None
+    def congest(self, is_congested: bool) -> None:
+        """Stop reading, or go on."""
+        self._act(lambda connection: connection.congest(is_congested))
+
+    # ------------------------------------------------------------------ `connection.Peer`
+
+    def received(self, replies: list[Reply]) -> None:
+        """Take replies."""
+        if not self.is_closed:
+            self._replies += replies
+            if len(self._replies) == self._expected:
+                self._finish(NOT_RUN)
+
+    def closed(self, may_have_run: bool) -> None:
+        """Note that no more replies come."""
+        self.is_closed = True
+        self._finish(ABANDONED if may_have_run else NOT_RUN)
+
+    def _finish(self, missing: ErrorReply) -> None:
+        done = self._done
+        self._done = None
         if done is not None:
-            self._loop.call_soon(done, self._replies)
+            replies = self._replies + [missing] * (self._expected - len(self._replies))
+            self._proxy.outside.call_soon(done, replies)

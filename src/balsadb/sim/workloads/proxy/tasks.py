@@ -14,7 +14,18 @@ from balsadb.sim.checkers.witness import Effect
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.faults import FaultPlan
 from balsadb.sim.history import Action, Operation
-from balsadb.sim.workloads.proxy.book import COPY, JOURNAL, QUEUE, STREAM, Book, EntryId, StreamRead, Told
+from balsadb.sim.workloads.proxy.book import (
+    COPY,
+    COUNTER,
+    JOURNAL,
+    QUEUE,
+    STREAM,
+    Book,
+    EntryId,
+    StreamRead,
+    Told,
+)
+from balsadb.sim.workloads.proxy.contract import FAILURES, REFUSED
 
 Pipeline: TypeAlias = list[list[bytes]]
 Task: TypeAlias = Generator[Pipeline, list[Reply], str]
@@ -41,7 +52,7 @@ IMITATED = (
 )
 """The errors of a node that `SCRIPT` returns after it has written."""
 
-_FAILURES = b"CLUSTERDOWN ", b"LOADING the cluster is down", b"UNKNOWN "
+_EQUAL = *[[b"INCR", COUNTER]] * 3, [b"SET", b"{p}:flag", b"1"], [b"GET", b"{p}:flag"]
 _NULLS = None, NullArray()
 _NAMES = {Action.GET: b"GET", Action.PUT: b"SET", Action.APPEND: b"APPEND"}
 
@@ -166,6 +177,17 @@ class Tasks:
         self._book.journaled[value] = told
         return _result(told)
 
+    def count(self) -> Task:
+        """Send commands that equal those of the other applications, and may be the resend of any."""
+        commands = self._rng.choices(_EQUAL, k=self._rng.choice((1, 1, 1, 3)))
+        replies = yield commands
+        for command, reply in zip(commands, replies, strict=True):
+            is_increment = command[0] == b"INCR"
+            told = _judge(reply, isinstance(reply, int) if is_increment else reply in (OK, b"1", None))
+            self._book.counts += [reply] if isinstance(reply, int) else []
+            self._book.open_counts += is_increment and told is Told.OPEN and reply != REFUSED
+        return FAILED if any(isinstance(reply, ErrorReply) for reply in replies) else "done"
+
     def push(self) -> Task:
         """Add an element to the queue."""
         value = self.value()
@@ -182,7 +204,6 @@ class Tasks:
                 self._book.popped.append(element)
                 return "done"
         told = _judge(reply, reply in _NULLS)
-        self._book.open_pops += told is Told.OPEN
         return self._timed_out(called, seconds) if told is Told.DONE else FAILED
 
     def add(self, value: bytes) -> Task:
@@ -219,7 +240,7 @@ def _judge(reply: Reply, is_expected: bool) -> Told:
     """Return what a reply says. Besides its command's own reply, a client may get only three errors."""
     if is_expected:
         return Told.DONE
-    if isinstance(reply, ErrorReply) and reply.text.startswith(_FAILURES):
+    if isinstance(reply, ErrorReply) and reply.text.startswith(FAILURES):
         return Told.OPEN if reply.text.startswith(b"UNKNOWN ") else Told.NOT_DONE
     raise SafetyViolation("answers", f"a client of the proxy was answered {reply!r}")
 
