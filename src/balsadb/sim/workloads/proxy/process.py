@@ -106,6 +106,8 @@ class ProxyProcess:
             name = "count"
         else:
             names = [name for name in self._weights if not (is_first and name in _WAITING)]
+            if application.is_worker and (self.plan.old_ports or self.plan.untagged_ports):
+                names.remove("script")  # an older node's errors look the same, so it would be retried forever
             (name,) = self._rng.choices(names, [self._weights[name] for name in names])
         if name == "push" and not self.stopped:
             for one in self._applications:
