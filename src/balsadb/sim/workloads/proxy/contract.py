@@ -190,11 +190,12 @@ class Transcript:
         if self.opened_at <= contract.restoring_until:
             contract.seen["disconnected by a restore"] += 1
             return
-        if self.has_left and (self._has_failed or contract.clock() >= self.send_by):
+        # A late pop is put back after a half-close too, since the proxy can't tell that from a close.
+        is_blocked = any(command[0] in _BLOCKING for command, _ in self.due)
+        if self.has_left and (is_blocked or self._has_failed or contract.clock() >= self.send_by):
             return
         # A failed SELECT or blocking command closes the connection, so that a library connects again.
-        may_fail = self._has_failed or any(command[0] in _BLOCKING for command, _ in self.due)
-        if contract.is_flawless or not may_fail:
+        if contract.is_flawless or not (is_blocked or self._has_failed):
             unanswered = [command for command, _ in self.due]
             raise SafetyViolation("innocence", f"a client is disconnected, with {unanswered} unanswered")
 
