@@ -88,6 +88,7 @@ def task(parent):
         (["HSET", "rq:job:1", "status", "queued"], False),
         (["HSET", "prefix:unacked", "tag", json.dumps([{"properties": {"delivery_tag": "tag"}}])], True),
         (["HSET", "chat:unacked", "17", "hello"], False),
+        (["SET", "unacked_mutex", "token", "NX", "PX", "300000"], True),
         (["BRPOP", "celery", "celery\x06\x169", "1"], True),
         (["BRPOP", "jobs", "405"], False),
         (["LPUSH", "celery", task("1")], True),

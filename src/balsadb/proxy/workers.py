@@ -16,6 +16,7 @@ SIGNS: Final[dict[bytes, list[tuple[bytes, int, re.Pattern[bytes] | None]]]] = {
         (b"rq:worker:", -1, None),  # RQ's record of a worker
         (b"unacked", -1, re.compile(rb'"delivery_tag": "')),  # a message that a Celery worker has taken
     ],
+    b"SET": [(b"unacked_mutex", -1, None)],  # a Celery worker's first write
     b"BRPOP": [(b"", -2, re.compile(rb"\x06\x16\d+$"))],  # kombu's queue for a priority
     b"LPUSH": [(b"", -1, re.compile(rb'"root_id": "[^"]+", "parent_id": "'))],  # a Celery task's successor
     b"PUBLISH": [(b"celery-task-meta-", -1, re.compile(rb'"date_done": "'))],  # a Celery task's result
