@@ -122,6 +122,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Pauses of the proxy's process per minute."""
     flawless: bool = False
     """No command through the proxy may fail. Only for a plan whose only faults are the proxy's."""
+    patient: bool = False
+    """The proxy's clients have no timeout of their own, so some block for longer than a session lasts."""
     gapless: bool = False
     """Adds the workload of pipelined writes on HEARTBEAT connections, `workloads.gapless`."""
     feeds: bool = False

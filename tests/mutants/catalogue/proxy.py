@@ -51,7 +51,7 @@ PROXY_BUGS = (
         "S2",
         150,
         ("replica.blocking.blocked:BlockedCommands.keep_sessions", "self._proposals.add(renewal)", "pass"),
-        focus=HEALTHY_PROXY,
+        focus=HEALTHY_PROXY | {"patient": True},
     ),
     mutant(
         "the proxy reports an open outcome as not applied",

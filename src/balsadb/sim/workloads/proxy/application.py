@@ -57,7 +57,7 @@ class Application:
         self._proxy = workload.proxy
         self._number = number
         self._rng = rng
-        self._timeout = rng.choice(TIMEOUT_SECONDS)
+        self._timeout = inf if workload.plan.patient else rng.choice(TIMEOUT_SECONDS)
         self._reconnects = rng.choice(RECONNECTS)
         self._set_up = [[b"SELECT", b"1"]] * workload.plan.shards + [WORKER] * (rng.random() < WORKERS)
         self.socket = self._connect()
