@@ -60,9 +60,7 @@ from balsadb.util import crc32c
 
 SAFETY_US = 6_000_000
 """Length of the safety phase."""
-QUIET_SAFETY_US = 4_000_000
-"""Replaces it in a run without the usual workloads."""
-PROXY_SAFETY_US = 3_400_000
+PROXY_SAFETY_US = 4_000_000
 """Replaces it if the proxy is the only workload."""
 LIVENESS_US = 15_000_000
 """Time limit of the liveness phase: the cluster must answer all requests within it."""
@@ -220,7 +218,7 @@ class World:
         self.begin()
         self.nemesis.begin()
         try:
-            self.scheduler.run(_safety_us(self.plan) * self.plan.length)
+            self.scheduler.run((PROXY_SAFETY_US if self.plan.proxy_only else SAFETY_US) * self.plan.length)
             self.settle()
             self.judge()
         finally:
@@ -486,12 +484,6 @@ def check_history(
         what = f"{finding.outcome.value}: key {finding.key!r}"
         wrong = tuple(shortest_prefix(finding.operations))
         raise SafetyViolation("linearizability", what, history=wrong)
-
-
-def _safety_us(plan: FaultPlan) -> int:
-    if not plan.proxy_only:
-        return SAFETY_US
-    return PROXY_SAFETY_US if plan.proxy else QUIET_SAFETY_US
 
 
 def _describe_standstill(world: World) -> str:
