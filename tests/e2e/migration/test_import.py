@@ -32,6 +32,7 @@ from e2e.migration.migrating import (
     url_of,
     url_without,
 )
+from e2e.migration.sources import until
 
 MANY = 300
 """Elements of a collection that is copied in slices here."""
@@ -126,12 +127,13 @@ def test_clients_go_on_meanwhile(cluster, old, new):
     assert new.lrange("list", 0, -1) == old.lrange("list", 0, -1)
 
 
-def test_a_switchover_copies_the_last_changes_and_does_not_go_through_all_keys(cluster, old, new):
+def test_a_switchover_copies_the_last_changes_and_does_not_read_all_values(cluster, old, new):
     fill(old, 20)
+    old.mset({f"early {number}": "1" for number in range(1_000)})
     with following(cluster, old) as process:
-        scans = old.info("commandstats")["cmdstat_scan"]["calls"]
+        dumps = old.info("commandstats")["cmdstat_dump"]["calls"]
         old.mset({f"late {number}": "1" for number in range(10_000)})
-        while new.dbsize() < 100:  # so Ctrl-C comes in the middle of a round
+        while new.dbsize() < 1_100:  # so Ctrl-C comes in the middle of a round
             assert process.poll() is None
         old.delete("text")
         old.xack("stream", "group", old.xrange("stream")[0][0])  # no event tells of it
@@ -139,7 +141,7 @@ def test_a_switchover_copies_the_last_changes_and_does_not_go_through_all_keys(c
     old.client_unpause()
     assert sorted(new.scan_iter(count=500)) == sorted(old.keys())
     assert new.xpending("stream", "group")["pending"] == 9
-    assert old.info("commandstats")["cmdstat_scan"]["calls"] == scans
+    assert old.info("commandstats")["cmdstat_dump"]["calls"] - dumps < 10_100
 
 
 @pytest.mark.parametrize(
@@ -215,6 +217,42 @@ def test_a_key_that_goes_here_after_it_was_copied_is_copied_again(cluster, old, 
     monkeypatch.setattr(Importer, "compare", delete_and_compare)
     assert import_(cluster, url_of(old))
     assert sorted(new.keys()) == [b"goes", b"stays"]
+
+
+def test_a_switchover_finds_keys_that_went_here_although_the_counts_agree(cluster, old, new):
+    old.set("session", "1", ex=86_400)
+    old.set("order", "1")
+    with following(cluster, old):
+        new.delete("session", "order")
+        new.mset({"other": "1", "another": "1"})
+    assert new.mget("session", "order") == [b"1", b"1"]
+    assert new.expiretime("session") == old.expiretime("session")
+
+
+def test_keys_that_keep_going_here_fail_the_import(cluster, old, new, monkeypatch, capsys):
+    old.set("session", "1", ex=86_400)
+    write = Target.write
+
+    def write_and_evict(*arguments):
+        refused = write(*arguments)
+        new.delete("session")
+        return refused
+
+    monkeypatch.setattr(Target, "write", write_and_evict)
+    assert not import_(cluster, url_of(old))
+    assert "Keys disappear here after they are copied: 1 " in capsys.readouterr().out
+
+
+def test_keys_that_are_new_or_have_expired_are_neither_lost_nor_changing(cluster, old, new):
+    old.set("brief", "1")
+    with closing(Importer(*ends(cluster, url_of(old)))) as importer:
+        assert importer.follow() == ""
+        old.set("new", "1")
+        old.pexpire("brief", 300)
+        assert importer.restore() == 0
+        until(lambda: not old.exists("brief"))
+        assert importer.catch_up() == 0
+    assert new.keys() == [b"new"]
 
 
 @pytest.mark.parametrize("step", ["compare", "catch_up_groups"])

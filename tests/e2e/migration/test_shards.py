@@ -5,9 +5,10 @@ import pytest
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
 from e2e.migration.contents import contents, raw
-from e2e.migration.migrating import fill, port_of, run
+from e2e.migration.migrating import fill, following, port_of, run
 from e2e.splits import all_data, split
 from e2e.test_backup import balsadb, succeed
+from spreads import spread_over
 
 
 @pytest.mark.long
@@ -37,3 +38,18 @@ def test_data_goes_into_shards_and_out_of_them_unchanged(old, tmp_path):
         assert all_data(home, cache, other) == {}
         succeed("import", tmp_path / "all.rdb", "--servers", cache.servers[0])
         assert all_data(home, cache, other) == expected
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("divides", [False, True])
+def test_keys_that_went_from_a_spread_database_are_copied_again(old, divides):
+    keys = [f"key {number}" for number in range(100)]
+    for key in keys:
+        old.set(key, "1", ex=86_400)
+    with LocalCluster(1) as home:
+        spread_over(home, 0, 2, divides)
+        with BlockingClerk(home.servers) as clerk:
+            with following(home, old):
+                for key in keys[:10]:
+                    clerk.execute("DEL", key)
+            assert clerk.execute("DBSIZE") == len(keys)

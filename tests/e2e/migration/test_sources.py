@@ -4,11 +4,13 @@ import os
 import signal
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 import redis as redis_py
 
+from balsadb.migration.live.login import Login
+from balsadb.migration.live.source import Source
 from balsadb.testing import LocalCluster
 from certificates import client_tls, server_settings
 from e2e.migration.contents import contents, raw
@@ -137,6 +139,21 @@ def test_following_stops_when_a_replica_loads_an_empty_master(cluster, new, tmp_
             process.send_signal(signal.SIGCONT)
             assert ending(process)[0] == 1
     assert new.keys() == [b"key"]
+
+
+def test_following_stops_when_the_master_becomes_a_replica(cluster, new, tmp_path):
+    with Redis(tmp_path) as master, replica_of(master, tmp_path):
+        master.client.set("key", 1)
+        with in_step(master.url, cluster) as process:
+            master.client.execute_command("FAILOVER")
+            status, said = ending(process)
+    assert (status, new.keys()) == (1, [b"key"])
+    assert "is no longer the master" in said
+
+
+def test_a_cluster_of_one_shard_is_named_by_its_address(cluster):
+    with closing(Source(Login.of(f"redis://{cluster.servers[0]}"), PATIENCE_SECONDS)) as source:
+        assert source.name == cluster.servers[0]
 
 
 def test_a_sentinel_is_not_taken_for_an_empty_server(cluster, tmp_path):

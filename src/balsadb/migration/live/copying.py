@@ -6,11 +6,12 @@ to catch up with client writes.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Any, Final
 
-from balsadb.errors import CommandError
+from balsadb.errors import CommandError, UsageError
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, JsonText, Scores
@@ -69,10 +70,17 @@ class Copier:
 
     def copy_missing(self, keys: list[bytes]) -> Outcome:
         """Copy only the keys that the target does not have."""
+        return self.copy(self.missing(keys))
+
+    def missing(self, keys: list[bytes]) -> list[bytes]:
+        """Return the keys that the target does not have."""
         short = [key for key in keys if len(key) <= KEY_BYTES_MAX]
+        with suppress(CommandError, UsageError):  # one command can't name keys of several shards
+            if self._target.clerk(self._into).execute("EXISTS", *short) == len(keys):
+                return []
         counts = self._target.run(self._into, [("EXISTS", key) for key in short])
         here = {key for key, count in zip(short, counts, strict=True) if count == 1}
-        return self.copy([key for key in keys if key not in here])
+        return [key for key in keys if key not in here]
 
     def sync(self, keys: list[bytes], is_new: bool = False) -> Outcome:
         """Make the target's keys match the source. `is_new` assumes that the target has none of `keys`."""

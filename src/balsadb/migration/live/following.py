@@ -144,6 +144,8 @@ class Follower:
 
     def _record(self, message: object) -> None:
         match message:
+            case [b"pmessage", _, _, b"expired"]:
+                pass  # no client's write, and the copy expires at the same time
             case [b"pmessage", _, bytes(channel), _]:
                 place, _, key = channel.partition(b"__:")
                 with self._lock:

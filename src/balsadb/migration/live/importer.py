@@ -2,7 +2,8 @@
 
 The copy pass scans the source and copies the keys that the target lacks. The compare pass scans the target,
 in on-disk order, and compares each key with the source. Keyspace notifications report concurrent client
-writes, which are copied between batches.
+writes, which are copied between batches. The last pass scans the source again, for keys that the target has
+lost since they were copied.
 """
 
 from __future__ import annotations
@@ -99,6 +100,16 @@ class Importer:
     def compare(self, progress: Progress) -> int:
         """Synchronize every key of the target with the source; return how many differed."""
         return self._pass(progress, "compared", self._scan_here, Copier.sync)
+
+    def restore(self) -> int:
+        """Copy again the keys that the target has lost, as by eviction; return how many."""
+        lost = 0
+        for number in self.databases():
+            missing = chain.from_iterable(map(self._copier(number).missing, self.source.scan(number)))
+            while keys := list(islice(missing, PASSED_GROUPS * SCANNED)):
+                self.catch_up()  # a key that a client has just created is not lost
+                lost += self._sync(number, _grouped(keys), Copier.copy_missing)
+        return lost
 
     def may_lack_keys(self) -> bool:
         """Return whether the source may have changes that no keyspace notification has reported."""
@@ -213,6 +224,12 @@ class Importer:
     def _scan_here(self, database: int) -> Iterator[list[bytes]]:
         return _grouped(self._target.clerk(self._selection.target(database)).scan(count=SCANNED))
 
+    def _copier(self, database: int) -> Copier:
+        if database not in self._copiers:
+            into = self._selection.target(database)
+            self._copiers[database] = Copier(self.source, database, self._target, into)
+        return self._copiers[database]
+
     def _sync(
         self,
         database: int,
@@ -221,9 +238,7 @@ class Importer:
         done: Callable[[int], None] = lambda _: None,
     ) -> int:
         """Run `work` on batches of keys in the thread pool; return how many keys differed."""
-        if database not in self._copiers:
-            into = self._selection.target(database)
-            self._copiers[database] = Copier(self.source, database, self._target, into)
+        copier = self._copier(database)
         waiting: deque[tuple[list[bytes], Callable[[], Outcome]]] = deque()
         in_flight: set[bytes] = set()
         differed = 0
@@ -240,7 +255,7 @@ class Importer:
             # SCAN may return a key twice, and two threads must not write the slices of one key.
             keys = [key for key in dict.fromkeys(group) if key not in in_flight]
             in_flight.update(keys)
-            waiting.append((keys, self._pool.submit(partial(work, self._copiers[database], keys))))
+            waiting.append((keys, self._pool.submit(partial(work, copier, keys))))
             if len(waiting) == IN_FLIGHT_MAX:
                 differed += finish()
         while waiting:

@@ -14,6 +14,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from balsadb.migration.live.importer import Importer
+from balsadb.migration.live.sentinels import WARNING, Sentinels
 from balsadb.migration.live.source import Source
 from balsadb.migration.progress import show_progress
 from balsadb.migration.selection import Selection
@@ -36,10 +37,15 @@ def import_(source: Source, target: Target, selection: Selection, resume: bool, 
     """Copy `source` into `target`, and return whether they are equal afterwards. Closes both clients."""
     with closing(Importer(source, target, selection)) as importer:
         importer.check(resume)
+        sentinels = Sentinels(source.servers[0])
+        if sentinels.are_present:
+            say(WARNING, error=True)
         try:
             differed = _copy(importer, resume, follows)
+            lost = _restore(importer)
+            differed += _finish(importer)
             selection.report(source.databases())
-            return _report_result(importer, differed)
+            return _is_still_master(source, sentinels) and _report_result(importer, differed, lost)
         except BaseException:
             importer.failures.report()
             say("The import is incomplete. The same command with --continue goes on.", error=True)
@@ -47,7 +53,7 @@ def import_(source: Source, target: Target, selection: Selection, resume: bool, 
 
 
 def _copy(importer: Importer, resume: bool, follows: bool) -> int:
-    """Copy and compare all keys; return how many keys the source's clients are still changing."""
+    """Copy and compare all keys; return how many still differed in the last comparison."""
     if reason := importer.follow():
         say(f"What clients change meanwhile can't be followed ({reason}), so stop them first.")
     with show_progress() as progress:
@@ -58,7 +64,7 @@ def _copy(importer: Importer, resume: bool, follows: bool) -> int:
             if importer.may_lack_keys():
                 differed = _compare(importer, progress)
         importer.copy_functions()
-        return differed + _finish(importer)
+        return differed
 
 
 def _catch_up(importer: Importer) -> None:
@@ -107,6 +113,17 @@ def _compare(importer: Importer, progress: Progress) -> int:
     return differed
 
 
+def _restore(importer: Importer) -> int:
+    """Look up every key of the source here, and copy lost ones; return how many the last attempt found."""
+    _catch_up(importer)  # first, since its writes may evict keys
+    lost = 0
+    for _ in range(COMPARISONS_MAX):
+        lost = 0 if importer.failures else importer.restore()
+        if not lost:
+            break
+    return lost
+
+
 def _finish(importer: Importer) -> int:
     """Copy the source's last changes; return how many keys its clients are still changing."""
     changed = 0
@@ -118,7 +135,18 @@ def _finish(importer: Importer) -> int:
     return changed
 
 
-def _report_result(importer: Importer, differed: int) -> bool:
+def _is_still_master(source: Source, sentinels: Sentinels) -> bool:
+    """Return False, and print why, if Sentinel may have replaced the source."""
+    if reason := sentinels.suspect_failover():
+        say(
+            f"The source at {source.name} {reason}, so Sentinel may have promoted one, whose writes are not "
+            "here. Ask Sentinel for the master, and import from that with --continue.",
+            error=True,
+        )
+    return not reason
+
+
+def _report_result(importer: Importer, differed: int, lost: int) -> bool:
     """Print the result; return whether the import is complete."""
     for number in importer.databases_only_here():
         say(f"Database {number} has keys here and none in the source; it is left as it is.")
@@ -131,6 +159,11 @@ def _report_result(importer: Importer, differed: int) -> bool:
         return False
     if differed:
         problem = f"Clients still change keys in the source: {differed:,} just now. Stop them."
+    elif lost:
+        problem = (
+            f"Keys disappear here after they are copied: {lost:,} just now. "
+            "Raise maxmemory if they are evicted, or stop the clients that delete them."
+        )
     elif missing:
         problem = f"The source counts {keys:,} keys, and at least {missing:,} of them are not here."
     elif has_gap:

@@ -160,7 +160,7 @@ class Server:
     # ------------------------------------------------------------------- identity
 
     def verify(self) -> dict[str, str]:
-        """Return the INFO fields. Raises SourceError if the server has restarted or is a stale replica."""
+        """Return the INFO fields. Raises SourceError after a restart or demotion, or for a stale replica."""
         fields = parse_info(self.ask(0, "INFO"))
         self._check(fields)
         return fields
@@ -193,6 +193,12 @@ class Server:
             if fields.get("loading") == "1" or fields.get("async_loading") == "1":
                 raise SourceError(f"the source at {self.name} is still loading its data")
             if _is_replica(fields):
+                # Any node of BalsaDB serves fresh reads, so its role does not matter.
+                if not _is_replica(before) and "balsadb_version" not in fields:
+                    raise SourceError(
+                        f"the source at {self.name} is no longer the master. The keys that were copied stay "
+                        "here. Import from the new master, with --continue"
+                    )
                 if fields.get("master_link_status") != "up":
                     raise self._stale("has lost its master")
                 # After a failover the old replication id is kept as master_replid2. If it is in neither

@@ -50,7 +50,8 @@ class Source:
             masters = {id: Server(replace(login, address=at), seconds) for id, at in addresses.items()}
             self._owners = [masters[id] for low, high, id in self._slots for _ in range(low, high + 1)]
             self.servers = list(masters.values())
-            self.name = f"the {len(masters)} shards of the cluster at {first.name}"
+            if len(masters) > 1:
+                self.name = f"the {len(masters)} shards of the cluster at {first.name}"
             if len(self._owners) != SLOTS:
                 missing = SLOTS - len(self._owners)
                 raise SourceError(f"the source is a cluster in which {missing:,} slots have no master")
@@ -98,7 +99,7 @@ class Source:
             yield from server.scan(database)
 
     def verify(self) -> None:
-        """Raise SourceError if a source server has restarted or is a stale replica, or slots have moved."""
+        """Raise SourceError if a server fails `Server.verify`, or slots have moved."""
         for server in self.servers:
             server.verify()
             if self._owners and (server.is_replica or _read_slots(server, "")[0] != self._slots):
