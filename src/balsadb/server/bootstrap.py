@@ -28,6 +28,7 @@ from balsadb.server.auth.credentials import Credentials
 from balsadb.server.config import ServeConfig, parse_members
 from balsadb.server.node import Node
 from balsadb.server.peers.discovery import Discovery
+from balsadb.server.preflight import preflight
 from balsadb.server.telemetry import systemd
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.reports import ABANDONED_REASON
@@ -90,6 +91,7 @@ class Bootstrap:
         view = await self._discovery.look()
         if view is None or not view.serves:
             return config
+        await preflight(config, self._files)
         self._trust.reload()
         node, server = await self._discovery.claim(self._trust)
         self._has_claimed = True
@@ -103,6 +105,7 @@ class Bootstrap:
             )
         self._files.make_directories(config.data_dir)
         if meta is None and not self._has_first_state():
+            await preflight(config, self._files)
             self._trust.reload()
             claim = await _unless(self._discovery.claim(self._trust), self._await_first_state())
             if claim is not None:

@@ -22,7 +22,6 @@ from balsadb.server.auth import protection
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.credentials import Credentials, warn_of_unused
 from balsadb.server.auth.logins import Logins
-from balsadb.server.auth.protection import knows_clients, knows_peers
 from balsadb.server.backup.schedule import BackupSchedule, Report, read_report
 from balsadb.server.backup.taking import Backups
 from balsadb.server.clients.commands.sentinel import MasterWatch
@@ -38,10 +37,10 @@ from balsadb.server.peers.addresses import AddressBook
 from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.calls import Calls
 from balsadb.server.peers.connections import UNAUTHENTICATED_MAX, Peers
-from balsadb.server.peers.listen_host import listen_host, other_hosts
 from balsadb.server.peers.rollout import turn_on_peer_tls
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
 from balsadb.server.peers.trust import PeerTrust
+from balsadb.server.preflight import listen
 from balsadb.server.runtime import descriptors
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
@@ -225,14 +224,14 @@ class Node:
         config, backups = self.config, self._backups
         self._driver.start()
         stack.push_async_callback(self._driver.stop)
-        await _listening(self._peers.start, config.peer_listen, "--peer-listen", config)
+        await listen(self._peers.start, config.peer_listen, "--peer-listen", config)
         stack.push_async_callback(self._peers.stop)
         stack.push_async_callback(self._sender.stop)
         await self.shards.watch_home(config.join)
-        await _listening(self._listener.start, config.listen, "--listen", config)
+        await listen(self._listener.start, config.listen, "--listen", config)
         stack.callback(self._listener.close)
         if (sentinel := config.sentinel_listen) is not None:
-            await _listening(self._listener.start, sentinel, "--sentinel-listen", config)
+            await listen(self._listener.start, sentinel, "--sentinel-listen", config)
         if config.unix_socket is not None:
             try:
                 await self._listener.start_unix(config.unix_socket, config.unix_socket_mode)
@@ -555,13 +554,3 @@ async def _end(task: asyncio.Task[None]) -> None:
     task.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await task
-
-
-async def _listening(start: object, address: str, flag: str, config: ServeConfig) -> None:
-    authenticates = knows_peers(config) if flag == "--peer-listen" else knows_clients(config)
-    host = await listen_host(flag, address, other_hosts(config), authenticates=authenticates)
-    port = parse_address(address)[1]
-    try:
-        await start(host, port)  # type: ignore[operator]
-    except OSError as error:
-        raise UsageError(f"{flag} {address}: {error.strerror or error}") from None

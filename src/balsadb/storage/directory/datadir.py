@@ -18,6 +18,7 @@ import secrets
 import shutil
 import stat
 from collections.abc import Callable
+from contextlib import closing
 
 import msgspec
 
@@ -74,6 +75,18 @@ def check_name(path: str) -> None:
         readable = os.fsencode(path).decode(errors="replace")
         text = f"{readable}: the name of a data directory must be text in UTF-8; choose another one"
         raise UsageError(text) from None
+
+
+def check_writable(path: str, files: Files) -> None:
+    """Raise what `DataDirectory.open` would for a new directory, and leave it without an identity."""
+    check_name(path)
+    files.make_directories(path)
+    check_ours(path, files)
+    with closing(files.lock(f"{path}/LOCK")):
+        with closing(files.open(f"{path}/META.tmp", create=True)) as file:
+            file.write([bytes(4096)], 0)
+            file.sync()
+        files.remove(f"{path}/META.tmp")
 
 
 def check_ours(path: str, files: Files) -> None:

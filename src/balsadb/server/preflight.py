@@ -1,0 +1,54 @@
+"""Tries what a start needs of its machine, before a new node asks for a change of the members."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+
+from balsadb.errors import UsageError
+from balsadb.server.auth.protection import knows_clients, knows_peers
+from balsadb.server.clients.net.unix_socket import UnixSocket
+from balsadb.server.config import AUTO, ServeConfig
+from balsadb.server.peers.listen_host import listen_host, other_hosts
+from balsadb.storage.directory.datadir import check_writable
+from balsadb.storage.io.files import Files
+from balsadb.util.address import parse_address
+
+
+async def listen(
+    start: Callable[[str, int], Awaitable[None]], address: str, flag: str, config: ServeConfig
+) -> None:
+    """Call `start` with the host and port for a flag's address. Raises UsageError if it can't listen."""
+    authenticates = knows_peers(config) if flag == "--peer-listen" else knows_clients(config)
+    host = await listen_host(flag, address, other_hosts(config), authenticates=authenticates)
+    try:
+        await start(host, parse_address(address)[1])
+    except OSError as error:
+        raise UsageError(f"{flag} {address}: {error.strerror or error}") from None
+
+
+async def preflight(config: ServeConfig, files: Files) -> None:
+    """Raise what a start would raise for its data directory or its ports."""
+    check_writable(config.data_dir, files)
+    with contextlib.ExitStack() as stack:
+
+        async def bind(host: str, port: int) -> None:
+            loop = asyncio.get_running_loop()
+            stack.callback((await loop.create_server(asyncio.Protocol, host, port, reuse_address=True)).close)
+
+        for flag, address in (
+            ("--peer-listen", config.peer_listen),
+            ("--listen", config.listen),
+            ("--sentinel-listen", config.sentinel_listen),
+            ("--http-listen", config.http_listen),
+        ):
+            if address is not None and address != AUTO:
+                await listen(bind, address, flag, config)
+    if config.unix_socket is not None:
+        try:
+            bound = UnixSocket(config.unix_socket, config.unix_socket_mode)
+        except OSError as error:
+            raise UsageError(f"--unix-socket {config.unix_socket}: {error.strerror or error}") from None
+        bound.socket.close()
+        bound.remove()
