@@ -120,6 +120,12 @@ def not_following(node: NodeId) -> ErrorReply:
     )
 
 
+FORMING: Final = ErrorReply(
+    b"TRYAGAIN the cluster is still forming, or has a node older than 0.3.0; nothing was done", by_node=True
+)
+"""For what a node would refuse or forget only because the cluster has no feature level yet."""
+
+
 def too_new(holder: NodeId | None) -> ErrorReply:
     """Return the error reply for a command above the cluster's feature level.
 

@@ -80,15 +80,23 @@ class FeatureLevels(RequestQueue):
         """Requests held until the cluster's feature level rises to one that all members already support."""
         proposals.level = machine.level
 
+    def _needed(self, request: Request) -> int:
+        """A new cluster also holds changes of users, since it would ignore or refuse some of their rules."""
+        needed = _needed(request)
+        is_forming = self._machine.level < TYPES and min(self.by_node.values(), default=0) >= TYPES
+        if is_forming and any(argv[:1] == [b"ACL.SETUSER"] for argv in request.commands):
+            return max(needed, TYPES)
+        return needed
+
     def is_early(self, request: Request) -> bool:
         """Tell whether a request must wait for a higher feature level."""
-        return _needed(request) > self._machine.level
+        return self._needed(request) > self._machine.level
 
     def hold(self, request: Request) -> ErrorReply | None:
         """Hold a request until the feature level rises, or return an error if a member can't support it."""
         if is_held(self._machine.level) and not self._finishes_upgrades:
             return UNFINISHED
-        older = self._find_older(_needed(request))
+        older = self._find_older(self._needed(request))
         if older is not None:
             return too_new(older)
         self._early.append(request)  # the leader is about to raise the level
@@ -142,7 +150,7 @@ class FeatureLevels(RequestQueue):
         proposals, level = self._proposals, self._machine.features.level
         if level > proposals.level:
             proposals.level = level
-        while self._early and _needed(self._early[0]) <= level:
+        while self._early and self._needed(self._early[0]) <= level:
             request = self._early.pop(0)
             if self._machine.features.large_requests and self._large.is_large(request):
                 self._large.add(request)
@@ -162,7 +170,7 @@ class FeatureLevels(RequestQueue):
             late.append((self._finishing.pop(0), OK if is_newest else UNKNOWN))
         while self._early and self._early[0].deadline_ms <= late_ms:
             request = self._early.pop(0)
-            late.append((request, too_new(self._find_older(_needed(request)))))
+            late.append((request, too_new(self._find_older(self._needed(request)))))
         return late
 
     def end(self, ending: Ending) -> Answers:

@@ -13,12 +13,14 @@ from typing import Final, NamedTuple
 from balsadb.kv.commands.config import CONFIG_SET, EVENTS
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import FOLLOWED, parse_classes, show_classes
+from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.glob import Glob, is_literal
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError, Number
 from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, DERIVED, FLAGS_APPLIED, SETTING_LEVELS
 from balsadb.kv.state.memory_limits import DATABASE_SETTINGS, LIMIT, POLICY
 from balsadb.kv.store.databases import DATABASES
+from balsadb.replica.requests.refusals import FORMING
 from balsadb.server.clients.commands import statistics
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.topology import split_address
@@ -149,6 +151,8 @@ def _parse(view: NodeView, argv: list[bytes]) -> dict[bytes, bytes] | ErrorReply
     values: dict[bytes, bytes] = {}
     for written, value in zip(argv[2::2], argv[3::2], strict=True):
         name = written.lower() if len(written) <= WORD_BYTES_MAX else b""
+        if name in SETTING_LEVELS and view.level < TYPES:
+            return FORMING
         # Below feature level 4 `maxmemory` is 0, and its policy is a setting of each node.
         if name in _REPLICATED - _replicated(view) and name != POLICY and (name, value) != (LIMIT, b"0"):
             return _failed(written, b"it needs feature level %d; upgrade all members" % SETTING_LEVELS[name])

@@ -13,9 +13,10 @@ from balsadb.kv.commands.table import Command, Kind
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.command_slots import NO_REVISION
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed
-from balsadb.kv.protocol.features import features_at
+from balsadb.kv.protocol.features import TYPES, features_at
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
 from balsadb.kv.protocol.wrappers import is_once, unwrap_once, wrap_transaction
+from balsadb.replica.requests.refusals import FORMING
 from balsadb.server.clients.commands import run
 from balsadb.server.clients.commands.config import logged_form
 from balsadb.server.clients.commands.view import NodeView
@@ -203,7 +204,8 @@ class Transactions:
             transaction.writes |= command.handler is None
         elif command.kind not in (_READ, _WRITE) or command.unlogged or b"no_multi" in command.flags:
             # Reject commands with node-specific results: a transaction may go into the log (rule S4).
-            self.refuse(group, _NOT_IN_MULTI, argv)
+            is_early = self._view.level < TYPES and (command.name in SCANS or command.name == b"CONFIG")
+            self.refuse(group, FORMING if is_early else _NOT_IN_MULTI, argv)
             return
         elif command.subcommands:
             try:
