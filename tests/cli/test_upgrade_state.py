@@ -51,3 +51,9 @@ def test_only_members_count_and_a_silent_one_keeps_its_id():
     members = list_members([Cluster(answers)])
     assert [one.id for one in members] == [1, 2, 3]
     assert Upgrade(members).obstacles() == ["node 3 does not answer"]
+
+
+def test_a_new_node_that_replays_an_older_level_is_no_unfinished_upgrade():
+    replaying = Member("", "db2:7002", 2, "0.6.0", 5, 6)
+    assert not Upgrade([new(1, 6), replaying]).is_pending
+    assert Upgrade([new(1, 5), replaying]).is_pending

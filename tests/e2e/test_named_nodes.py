@@ -5,14 +5,17 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
+import socket
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import redis
 
 from balsadb.testing import EXIT_WITH_STDIN, free_ports
+from e2e.browser import expect
 from e2e.load import wait_until
 
 pytestmark = [
@@ -30,12 +33,12 @@ class Nodes:
         self.port, self._peer_port = free_ports(2)
         self.processes: dict[str, subprocess.Popen] = {}
 
-    def start(self, *names: str, more: str = "") -> None:
+    def start(self, *names: str, more: str = "", http: str = "off") -> None:
         for name in names:
             flags = (
                 f"serve --name {name} --peers {','.join(sorted({A, B, C, name}))} {more} "
                 f"--data-dir {self.directory / name} "
-                f"--http-listen off --listen {name}:{self.port} --peer-listen {name}:{self._peer_port}"
+                f"--http-listen {http} --listen {name}:{self.port} --peer-listen {name}:{self._peer_port}"
             )
             with open(self.directory / f"{name}.log", "ab") as log:
                 self.processes[name] = subprocess.Popen(
@@ -97,6 +100,28 @@ def test_a_node_that_lost_its_disk_or_was_removed_comes_back_under_a_new_id(node
     assert nodes.call(B, "GET", "key") == nodes.call(C, "GET", "key") == b"kept"
 
 
+def test_a_node_that_cant_use_its_directory_or_a_port_changes_no_member(nodes):
+    nodes.kill(B)
+    volume = (nodes.directory / B).rename(nodes.directory / "unmounted")
+
+    def start_in_vain(status: int, more: str = "") -> None:
+        nodes.start(B, more=more)
+        assert nodes.processes[B].wait(60) == status
+        nodes.kill(B)
+        assert [member[1] for member in nodes.call(A, "RAFT", "MEMBERS")] == [1, 2, 3]
+
+    (nodes.directory / B).symlink_to(nodes.directory / "missing/data")
+    start_in_vain(3)
+    (nodes.directory / B).unlink()
+    with socket.create_server((B, nodes.port)):
+        start_in_vain(2)
+    start_in_vain(2, f"--unix-socket {nodes.directory}/missing/socket")
+    shutil.rmtree(nodes.directory / B)
+    volume.rename(nodes.directory / B)
+    nodes.start(B)
+    nodes.wait_for({A: 1, B: 2, C: 3})
+
+
 @pytest.mark.long
 def test_a_node_with_a_wrong_secret_changes_no_member(nodes):
     secret = nodes.directory / "secret"
@@ -140,3 +165,13 @@ def test_an_empty_node_that_starts_first_joins_when_the_others_are_back(nodes):
     nodes.start(D)
     nodes.wait_for({A: 4, B: 2, C: 3, D: 5})
     assert nodes.call(A, "GET", "key") == b"kept"
+
+
+def test_the_dashboard_calls_named_nodes_by_their_names(nodes, opened):
+    [port] = free_ports(1)
+    nodes.kill(A)
+    nodes.start(A, http=f"{A}:{port}")
+    nodes.wait_for({A: 1, B: 2, C: 3})
+    page = opened(SimpleNamespace(http_address=f"{A}:{port}"))
+    expect(page.locator(".node h2 .key")).to_have_text([A, B, C])
+    expect(page.locator("#node-2 .where")).to_contain_text("node 2")

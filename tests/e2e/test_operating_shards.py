@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 import signal
 import subprocess
 import sys
@@ -271,3 +272,19 @@ def test_the_demo_makes_shards_and_finds_them_again(tmp_path):
             assert demo.wait(60) == 0
     fewer = subprocess.run([*line, "--shards", "1"], capture_output=True, text=True, timeout=60)
     assert (fewer.returncode, "holds 2 shards" in fewer.stderr) == (2, True)
+
+
+@pytest.mark.long
+def test_the_dashboard_and_doctor_tell_of_a_spread_once(opened, run):
+    with LocalCluster(1) as home:
+        for name in "b", "c":
+            home.start_shard(name, 1).wait_ready()
+        findings = json.loads(run("doctor --json", home)[1])["findings"]
+        assert sum("shard split" in one["remedy"] for one in findings) == 1
+        assert run("shard spread b c --database 1 --force", home)[0] == 0
+        page = opened(home.nodes[1])
+        expect(page.locator("#shards tbody tr")).to_have_count(3)
+        page.get_by_role("link", name="Queues").click()
+        expect(page.locator("#queue-notes .pointer")).to_have_text(
+            [re.compile(r"Database 1 is spread over .*c")]
+        )

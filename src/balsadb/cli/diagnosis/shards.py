@@ -64,7 +64,8 @@ def behind(cluster: Cluster) -> Iterator[Finding]:
 
 
 def newcomers(cluster: Cluster) -> Iterator[Finding]:
-    """Report the nodes that wait for a split."""
+    """Report the nodes that wait for a split or a spread; those without a fault in one note."""
+    waiting: list[str] = []
     for one, answer in cluster.newcomers:
         who, facts = f"node {one.id} at {answer.address}", answer.facts
         if facts is None:
@@ -81,8 +82,11 @@ def newcomers(cluster: Cluster) -> Iterator[Finding]:
             )
         else:
             stage = "has the data" if facts.get("ready") else "copies the data"
-            yield Finding(
-                Severity.NOTE,
-                f"{who} {stage}, and waits for the split of the shard {one.shard}",
-                f"balsadb shard split {one.shard} --database N, or balsadb member remove {one.id}.",
-            )
+            waiting.append(f"{who} {stage}, and waits for the split of the shard {one.shard}")
+    if waiting:
+        yield Finding(
+            Severity.NOTE,
+            "; ".join(waiting),
+            "This is normal while balsadb shard split or spread runs. Otherwise run that command, or give "
+            "each node up with balsadb member remove.",
+        )

@@ -249,7 +249,9 @@ class Split:
         stages, progress = [], []
         for server, reply in replies.items():
             report = read_report(reply)
-            if report is None:
+            if report is None and reason(reply) == "connection refused":  # it joins before it listens
+                stages.append(f"waiting for the new node {server} to start")
+            elif report is None:
                 stages.append(f"the new node {server} does not answer: {reason(reply)}")
             elif report.applied_index < target:
                 stages.append(f"the new node {server} {_describe_lag(report, target)}")

@@ -90,7 +90,9 @@ class Upgrade:
     @property
     def is_pending(self) -> bool:
         """Tell whether a node waits at a level for the upgrade to be finished."""
-        return any(is_held(one.level or 0, one.supported_level or 0) for one in self.members)
+        # A new node passes through older levels as it replays the log, and is not ready meanwhile.
+        told = [one for one in self.members if one.is_ready] or self.members
+        return any(is_held(one.level or 0, one.supported_level or 0) for one in told)
 
     @property
     def can_go_back(self) -> bool | None:

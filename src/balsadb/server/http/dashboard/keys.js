@@ -2,7 +2,7 @@
 
 import {byId, bytes, count, make, span} from "./dom.js";
 import {Refused, binary, run, settings, shown} from "./redis.js";
-import {explain, otherOwner} from "./shards.js";
+import {explain, otherOwner, spreadOver} from "./shards.js";
 import {Level} from "./tree.js";
 import {closeValue, openValue} from "./value.js";
 
@@ -71,7 +71,7 @@ function showSizes() {
   const database = byId("database");
   if (database) settings.sizes.forEach((keys, number) => {
     const owner = otherOwner(number);
-    database.options[number].textContent = `database ${number}` + (owner ? ` (in ${owner.name})` : keys ? ` (${count(keys)})` : "");
+    database.options[number].textContent = `database ${number}` + (spreadOver(number).length ? " (spread)" : owner ? ` (in ${owner.name})` : keys ? ` (${count(keys)})` : "");
   });
 }
 

@@ -4,7 +4,7 @@ import {byId, count, drawing, make, span, when} from "./dom.js";
 import {streamEntry} from "./jobs.js";
 import {LIBRARIES} from "./libraries.js";
 import {Refused, TooLong, binary, good, run, shown, visible} from "./redis.js";
-import {otherOwner, otherShards, pointer} from "./shards.js";
+import {otherOwner, pointers} from "./shards.js";
 
 const QUEUES_MAX = 200, JOBS_SHOWN = 10, BATCH = 500, FIND_MS = 30000, TREND_MS = 60000, LENGTHS_MS = 600000;
 /** The view pauses at least this long between rounds, and longer the more commands a round takes. */
@@ -135,7 +135,7 @@ function show() {
   for (const link of table.querySelectorAll("a")) if (link.hash === focused) link.focus({preventScroll: true});
   const unstamped = queues.some((queue) => queue.waiting && !queue.library.since);
   byId("queue-notes").replaceChildren(...[...(queues.length ? [] : ["No queue of Celery, RQ, Dramatiq or BullMQ was found."]), ...notes,
-    ...otherShards().map(({databases}) => pointer(databases, home())),
+    ...pointers(home()),
     ...(unstamped ? ["Celery's messages carry no time: ≥ is how long this page has seen the same job at the front."] : [])].map((note) => make("p", "quiet", note)));
 }
 

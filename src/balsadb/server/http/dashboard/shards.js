@@ -13,6 +13,8 @@ const drawers = new WeakMap();
 export const otherShards = () => latest?.shard_list.filter(({name}) => name !== latest.shard) ?? [];
 /** Return the shard of a database, unless that is this node's. */
 export const otherOwner = (database) => otherShards().find(({databases}) => databases.includes(database));
+/** Return the shards that have a part of a database; none unless it is spread. */
+export const spreadOver = (database) => latest?.shard_list.filter(({slots}) => slots[database]) ?? [];
 const healthOf = (shard) => latest.shard_health?.[shard.name];
 const spell = (databases) => databases.map((number, at) => databases[at - 1] !== number - 1 ? `, ${number}` : databases[at + 1] !== number + 1 ? `–${number}` : "").join("").slice(2);
 
@@ -27,11 +29,18 @@ function linked(shard, view = "") {
 export function pointer(databases, view) {
   const span = make("span", "pointer"), subject = databases.length === 1 ? `Database ${databases[0]} is` : `Databases ${spell(databases)} are`;
   drawers.set(span, () => {
-    const owner = otherOwner(databases[0]);
-    span.replaceChildren(...(owner ? [`${subject} in the shard `, linked(owner, view), ` (clients ${owner.servers.join(", ")}).`] : [`${subject} in another shard.`]));
+    const owner = otherOwner(databases[0]), parts = spreadOver(databases[0]);
+    if (parts.length) span.replaceChildren(`${subject} spread over the shards `, ...parts.flatMap((shard, at) => [at ? ", " : "", linked(shard, view)]), ".");
+    else span.replaceChildren(...(owner ? [`${subject} in the shard `, linked(owner, view), ` (clients ${owner.servers.join(", ")}).`] : [`${subject} in another shard.`]));
   });
   drawers.get(span)();
   return span;
+}
+/** Return a sentence for each other shard's whole databases, and one for each spread database. */
+export function pointers(view) {
+  const whole = otherShards().map(({databases, slots}) => databases.filter((number) => !slots[number]));
+  const spread = new Set(otherShards().flatMap(({slots}) => Object.keys(slots).map(Number)));
+  return [...whole, ...[...spread].map((number) => [number])].filter(({length}) => length).map((databases) => pointer(databases, view));
 }
 /** Return the name of this node's shard, if there are several. */
 export const ownShard = () => otherShards().length ? latest.shard : "";

@@ -161,10 +161,12 @@ function nodes(status) {
   recent = [...recent.slice(-2), Math.max(...ends)];
   const end = recent.at(-1), growth = Math.max(0, end - recent[0]), size = Math.max(WINDOW_MIN, 10 * growth);
   const focused = byId("nodes").contains(document.activeElement) ? document.activeElement.href : null;
+  const hostOf = ({peer_address: address}) => (address ?? "").replace(/:\d+$/, "");
+  const isNamed = status.members.length > 1 && new Set(status.members.map(hostOf).filter(Boolean)).size === status.members.length;
   byId("nodes").replaceChildren(...status.members.map((member) => {
     const at = reach(status, member), role = roleOf(status, member), self = member.id === status.id;
     const figures = at.state === "silent" ? null : figuresOf(status, member.id), problem = status.peers[member.id]?.problem;
-    const lines = [make("p", "where", make("span", "", "clients " + (member.client_address || "not known yet")), " ", make("span", "", "peers " + (member.peer_address || "–")))];
+    const lines = [make("p", "where", ...(isNamed ? [make("span", "", "node " + member.id), " "] : []), make("span", "", "clients " + (member.client_address || "not known yet")), " ", make("span", "", "peers " + (member.peer_address || "–")))];
     if (figures) {
       const rate = rateOf(status, member.id), behind = (index) => end - index - (self ? 0 : growth);
       const lag = self || member.lag === null ? behind(figures.durable_index) : member.lag;
@@ -182,7 +184,7 @@ function nodes(status) {
       if (at.state !== "silent") lines.push(make("p", "note", problem ? `No figures: ${problem}.` : "Asking for its figures…"));
       else if (status.peers[member.id]?.applied_index) lines.push(make("p", "note", `When it last answered, it had applied entry ${count(status.peers[member.id].applied_index)}.`));
     }
-    const badge = make("span", "badge" + (role === "leader" ? " leader" : ""), role), name = "Node " + member.id;
+    const badge = make("span", "badge" + (role === "leader" ? " leader" : ""), role), name = isNamed ? hostOf(member) : "Node " + member.id;
     const title = make("span", "key", at.state === "silent" ? name : linked(status, member.id, name));
     const card = make("article", "card node " + colourOf(status, member.id), make("h2", "", title, badge, make("span", "reach " + at.style, at.text)), make("div", "dims", ...lines));
     card.id = "node-" + member.id;
