@@ -118,7 +118,7 @@ def _restore(importer: Importer) -> int:
     _catch_up(importer)  # first, since its writes may evict keys
     lost = 0
     for _ in range(COMPARISONS_MAX):
-        lost = 0 if importer.failures else importer.restore()
+        lost = 0 if importer.failures.more else importer.restore()  # a retry would count those twice
         if not lost:
             break
     return lost
