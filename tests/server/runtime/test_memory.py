@@ -9,7 +9,7 @@ import weakref
 import pytest
 import uvloop
 
-from balsadb.server.runtime.memory import NEVER, cgroup_limit, freeze_long_work, owns_process
+from balsadb.server.runtime.memory import NEVER, cgroup_limit, freeze_long_work, machine_bytes, owns_process
 from server.lone_node import lone_node, redis
 
 CLIENTS = 50
@@ -109,6 +109,10 @@ def test_the_objects_of_a_long_command_are_frozen_and_those_of_short_ones_are_no
         ("5:cpu:/b\n4:memory:/a\n0::/", {"memory/a/memory.limit_in_bytes": 100}, 100),
         ("4:memory:/docker/a", {"memory/memory.limit_in_bytes": 100}, 100),
         ("4:memory:/", {"memory/memory.limit_in_bytes": 2**63 - 4096}, 0),
+        ("0::/a", {"a/memory.max": 200, "a/memory.high": 100}, 100),
+        ("0::/a", {"a/memory.max": 200, "a/memory.high": "max", "a/memory.stat": "anon 5"}, 200),
+        ("4:memory:/task/a", {"memory/memory.stat": "rss 5\nhierarchical_memory_limit 100"}, 100),
+        ("4:memory:/", {"memory/memory.stat": f"hierarchical_memory_limit {2**63 - 4096}"}, 0),
         ("", {}, 0),
     ],
 )
@@ -117,4 +121,11 @@ def test_the_memory_limit_is_the_lowest_of_the_cgroup_and_its_parents(tmp_path, 
     for name, text in texts.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{text}\n")
+    assert cgroup_limit(tmp_path) == limit
+
+
+@pytest.mark.parametrize(("shown", "limit"), [(1 << 20, 1 << 20), (machine_bytes(), 0)], ids=["LXC", "host"])
+def test_less_memory_in_meminfo_than_the_machine_has_is_the_limit_of_a_hidden_cgroup(tmp_path, shown, limit):
+    (tmp_path / "proc").mkdir()
+    (tmp_path / "proc/meminfo").write_text(f"MemTotal:    {shown >> 10} kB\nMemFree:    4 kB\n")
     assert cgroup_limit(tmp_path) == limit

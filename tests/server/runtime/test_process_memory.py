@@ -17,9 +17,9 @@ MACHINE = os.sysconf("SC_PHYS_PAGES") * mmap.PAGESIZE
 
 
 @contextlib.contextmanager
-def measured(setting=0):
+def measured(setting=0, sharers=1):
     budget = MemoryBudget()
-    process = ProcessMemory(budget, setting, int)
+    process = ProcessMemory(budget, setting, int, sharers)
     with asyncio.Runner() as runner:
         runner.get_loop().call_soon(process.start)
         runner.run(asyncio.sleep(0))
@@ -38,6 +38,14 @@ def test_the_limit_is_the_setting_or_the_lowest_of_the_system(monkeypatch, setti
     monkeypatch.setattr(memory, "cgroup_limit", lambda: cgroup)
     with measured(setting) as (budget, _):
         assert budget.limit == limit
+
+
+@pytest.mark.parametrize(("setting", "limit"), [(0, 2028 * MIB), (8192 * MIB, 4096 * MIB)])
+def test_the_nodes_of_a_service_divide_the_limit_of_their_cgroup_like_the_budget(monkeypatch, setting, limit):
+    monkeypatch.setattr(memory, "cgroup_limit", lambda: 4096 * MIB)
+    monkeypatch.setattr(memory, "machine_bytes", lambda: 16384 * MIB)
+    with measured(setting, sharers=2) as (budget, process):
+        assert (budget.limit, process.cgroup_bytes) == (limit, 2048 * MIB)
 
 
 def test_the_limit_follows_a_container_that_is_resized(monkeypatch):

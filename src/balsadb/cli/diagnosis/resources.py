@@ -91,7 +91,8 @@ def memory(cluster: Cluster) -> Iterator[Finding]:
                 Severity.WARNING,
                 f"the memory budget of {spell_nodes(nodes)} is {spell_bytes(budget)}, but the cgroup allows "
                 f"only {spell_bytes(limit)}",
-                "Lower --memory-bytes or leave it out. Otherwise long reads can get a node killed.",
+                "Lower --memory-bytes or leave it out. Otherwise long reads can get a node killed. "
+                "In a service with shards, both sizes are one node's part.",
             )
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import gc
+import os
+import re
 import threading
 from collections.abc import Callable
 from contextlib import suppress
@@ -35,6 +37,13 @@ BASE_BYTES: Final = 256 * 1024 * 1024
 """The least memory that a node needs besides its cache and a script: for itself, buffers and checkpoints."""
 _UNLIMITED: Final = 1 << 62
 """cgroup v1 shows the lack of a limit as a number above this."""
+_LIMITS: Final = (
+    ("memory.max", ""),
+    ("memory.high", ""),  # above it, the kernel stalls the process
+    ("memory.limit_in_bytes", ""),
+    ("memory.stat", "hierarchical_memory_limit"),  # covers parents that a container can't see, as in ECS
+)
+"""The files of a cgroup that show a limit, each with the label before the number."""
 _NO_LIMIT: Final = (FileNotFoundError, NotADirectoryError, PermissionError, ValueError)
 
 owns_process: Final = threading.Event()
@@ -42,24 +51,48 @@ owns_process: Final = threading.Event()
 its full collections, since the program's reference cycles would leak."""
 
 
+def machine_bytes() -> int:
+    """Return the memory of the machine. In a container, this is the host's."""
+    return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+
+
 def cgroup_limit(root: Path = Path("/")) -> int:
     """Return the lowest memory limit of this process's cgroup (v1 or v2) and its parents; 0 for none.
 
     Raises OSError if it can't be read right now.
     """
-    limit = _UNLIMITED
+    limits = [_UNLIMITED]
+    for directory in _cgroups(root):
+        limits += [_number(directory / file, label) for file, label in _LIMITS]
+    # LXC hides the cgroup that has the limit, and shows the limit here in place of the machine's memory.
+    shown = _number(root / "proc/meminfo", "MemTotal:") * 1024
+    if shown < machine_bytes():
+        limits.append(shown)
+    limit = min(limits)
+    return limit if limit < _UNLIMITED else 0
+
+
+def _cgroups(root: Path) -> list[Path]:
+    """Return the directories of this process's memory cgroup and its parents."""
+    directories: list[Path] = []
     with suppress(*_NO_LIMIT):  # not Linux
         for line in (root / "proc/self/cgroup").read_text().splitlines():
             _, controllers, name = line.split(":", 2)
             if controllers and "memory" not in controllers.split(","):
                 continue
-            file = "memory.limit_in_bytes" if controllers else "memory.max"
             # A container may see its own cgroup as the root, and so only the last of these paths.
-            for group in Path(name), *Path(name).parents:
-                with suppress(*_NO_LIMIT):  # no such file, or `max`
-                    directory = root / "sys/fs/cgroup" / controllers / group.relative_to("/")
-                    limit = min(limit, int((directory / file).read_text()))
-    return limit if limit < _UNLIMITED else 0
+            groups = (Path(name), *Path(name).parents)
+            directories += [root / "sys/fs/cgroup" / controllers / group.relative_to("/") for group in groups]
+    return directories
+
+
+def _number(file: Path, label: str) -> int:
+    """Return the number after `label` on a line of the file, or `_UNLIMITED` if there is none."""
+    with suppress(*_NO_LIMIT):  # no such file
+        found = re.search(rf"^{label} *([0-9]+)", file.read_text(), re.MULTILINE)
+        if found is not None:
+            return int(found[1])
+    return _UNLIMITED
 
 
 def give_back() -> None:

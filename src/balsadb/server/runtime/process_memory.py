@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ctypes
 import os
-import resource
 import sys
 from collections.abc import Callable
 from contextlib import suppress
@@ -16,7 +15,8 @@ from balsadb.server.runtime.periodic import Periodic
 
 LIMIT_SECONDS: Final = 10.0
 """How often the cgroup's limit is read. A container can be resized while it runs."""
-_PAGE_BYTES: Final = resource.getpagesize()
+SUPERVISOR_BYTES: Final = 40 * 1024 * 1024
+"""The memory of the process that starts the nodes of a service with shards."""
 _STATUS_BYTES_MAX: Final = 64 * 1024
 _RUSAGE_WORDS: Final = 12
 """The size of macOS's `struct rusage_info_v0`, in words of 64 bits."""
@@ -35,7 +35,7 @@ class ProcessMemory:
         self._setting = setting
         self._sharers = sharers
         self.cgroup_bytes = 0
-        """The limit of the process's cgroup; 0 for none."""
+        """This process's part of the limit of its cgroup; 0 for none."""
         self._status: int | None = None
         """It stays open, because opening is slow, and fails once clients have taken all descriptors."""
         self._rusage = ctypes.CDLL(None).proc_pid_rusage if sys.platform == "darwin" else None
@@ -61,10 +61,12 @@ class ProcessMemory:
     def update_limit(self) -> None:
         """Set the budget to the setting, or else to the lower of the cgroup's and the machine's memory."""
         with suppress(OSError):  # no descriptor is free, so the last limit stays
-            self.cgroup_bytes = memory.cgroup_limit()
-        limits = (self.cgroup_bytes, _PAGE_BYTES * os.sysconf("SC_PHYS_PAGES"))
+            self.cgroup_bytes = memory.cgroup_limit() // self._sharers
+        limits = (self.cgroup_bytes, memory.machine_bytes() // self._sharers)
         found = min((limit for limit in limits if limit > 0), default=UNLIMITED)
-        self._budget.limit = min((self._setting or found) // self._sharers, UNLIMITED)
+        if self._sharers > 1:
+            found -= SUPERVISOR_BYTES // self._sharers
+        self._budget.limit = min(self._setting // self._sharers if self._setting else found, UNLIMITED)
 
     def measure(self) -> int:
         """Return the process's memory without mapped files, which the kernel can drop; 0 if it is unknown."""

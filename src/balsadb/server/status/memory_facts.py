@@ -57,7 +57,7 @@ USES: Final = (
     # The filter is a node's only shared mapping, and only the kernel knows which of its pages were touched.
     Use("existence-filter", "Existence filter", lambda parts: parts.memory.shared_bytes()),
     Use("records.changed", "Unwritten changes", _unwritten),
-    Use("rocksdb.memtables", "RocksDB memtables", _rocksdb("cur-size-all-mem-tables")),
+    Use("rocksdb.memtables", "RocksDB memtables", _rocksdb("size-all-mem-tables")),
     Use("rocksdb.table-readers", "RocksDB indexes", _rocksdb("estimate-table-readers-mem")),
     Use("search.vectors", "Vectors", lambda parts: parts.replica.machine.state.search_cache.vector_bytes),
     Use("search.postings", "Postings", lambda parts: parts.replica.machine.state.search_cache.segment_bytes),
