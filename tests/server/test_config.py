@@ -58,6 +58,11 @@ def test_the_memory_budget_is_a_size_that_a_node_can_run_in():
         make_config({**MINIMAL, "memory_bytes": 2048})
 
 
+@pytest.mark.parametrize("size", ["2G", "2g", "2048M", "2097152K"])
+def test_a_size_may_have_the_units_of_systemd(size):
+    assert make_config({**MINIMAL, "memory_bytes": size}).memory_bytes == 2 << 30
+
+
 def test_none_means_not_given():
     assert make_config({**MINIMAL, "heartbeat_ms": None, "http_listen": None}) == make_config(MINIMAL)
 

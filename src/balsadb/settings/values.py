@@ -92,11 +92,11 @@ def parse_number(value: object, name: str, low: int, high: int) -> int:
 
 
 def parse_size(value: object, name: str) -> int:
-    """Parse a size such as `64MiB` into bytes."""
-    match = re.fullmatch(r"([0-9]{1,15})\s*(|B|KiB|MiB|GiB)", str(value).strip(), re.IGNORECASE)
+    """Parse a size such as `64MiB`, or `64M` as systemd writes it, into bytes."""
+    match = re.fullmatch(r"([0-9]{1,15})\s*(|B|[KMG](?:iB)?)", str(value).strip(), re.IGNORECASE)
     if isinstance(value, bool) or match is None:
         raise UsageError(f"{flag(name)}: {value!r} is not a size; write 64MiB, 1GiB or a number of bytes")
-    return int(match[1]) << {"": 0, "b": 0, "kib": 10, "mib": 20, "gib": 30}[match[2].lower()]
+    return int(match[1]) << {"": 0, "b": 0, "k": 10, "m": 20, "g": 30}[match[2][:1].lower()]
 
 
 def parse_duration_ms(value: object, name: str) -> int:
