@@ -8,7 +8,7 @@ runs:
       run: git config --system --add safe.directory '*'
       shell: bash
     - name: Install micromamba, with which .ci/install gets the programs that Debian does not have
-      uses: mamba-org/setup-micromamba@v2
+      uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
     - run: .ci/install

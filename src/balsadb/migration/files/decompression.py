@@ -8,8 +8,6 @@ import sys
 import zlib
 from typing import IO, Final, TypeAlias
 
-import lz4.frame
-
 from balsadb.errors import UsageError
 
 if sys.version_info >= (3, 14):
@@ -41,6 +39,8 @@ def decompressed(name: str, file: IO[bytes]) -> Stream:
     stream = _outer(file)
     envelope = stream.read(len(_VALKEY_LZ4))
     if envelope == _VALKEY_LZ4:
+        import lz4.frame  # imported late: no other file needs it
+
         frame: Stream = lz4.frame.LZ4FrameFile(stream)
         return frame
     if envelope == _VALKEY_ZSTD:
