@@ -4,7 +4,7 @@
 #   openssl rand -base64 32 > deploy/password
 #   sudo chmod 400 deploy/peer-secret deploy/password && sudo chown 10001 deploy/peer-secret deploy/password
 #   docker compose -f deploy/compose.yaml up --build
-#   export REDISCLI_AUTH="$(sudo cat deploy/password)"      # as a flag, others on this machine could read it
+#   export REDISCLI_AUTH="$(sudo head -n 1 deploy/password | tr -d '\r')"  # as a flag, others on this machine could read it
 #   redis-cli -p 7001 set greeting hello
 #
 # (10001 is the user in the image: compose mounts the files as they are, and a server takes a secret only from a

@@ -68,6 +68,10 @@ def test_a_node_that_can_not_trust_its_data_is_left_to_people_and_any_other_is_s
     assert value("RestartPreventExitStatus").split() == [str(EXIT_FAULT)]
 
 
+def test_failed_starts_do_not_make_systemd_refuse_the_start_after_the_repair():
+    assert value("StartLimitIntervalSec") == "0"
+
+
 def test_it_stops_by_the_signal_that_drains_and_has_the_time_for_it():
     assert value("KillSignal") == "SIGTERM"
     assert int(value("TimeoutStopSec")) > 2 * DRAIN_SECONDS_MAX

@@ -30,6 +30,7 @@ CLEAN = {name: value for name, value in os.environ.items() if not name.startswit
 PROGRAMS = {
     "balsadb": f'exec "{sys.executable}" -P -m balsadb "$@"',
     "scp": 'exec cp "$@"',
+    "pip": "# the servers run this checkout",
     "chown": "# to a user that is not here",
 }
 
@@ -107,6 +108,7 @@ class Operator:
         text = re.sub(r"\b(db\d):/etc/balsadb", rf"{self._directory}/\g<1>", text)
         text = re.sub(r"\b(db\d):/var/lib/balsadb", rf"{self._directory}/\g<1>/data", text)
         text = text.replace("--seconds 60", f"--seconds {BENCH_SECONDS}")
+        text = text.replace("/opt/balsadb/bin/", "")
         text = text.replace("/mnt/", f"{self._directory}/mnt/")
         if machine:
             here = str(self._machines[machine].directory)

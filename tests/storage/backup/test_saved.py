@@ -120,6 +120,13 @@ def test_a_process_says_what_came_of_it(state, directory, tmp_path, capsys, monk
     assert "less is free than" in json.loads(capsys.readouterr().out)["problem"]
 
 
+def test_a_read_only_directory_is_not_blamed_on_its_owner(directory, capsys, monkeypatch):
+    monkeypatch.setattr(os, "nice", lambda number: 0)
+    monkeypatch.setattr(os, "statvfs", lambda path: os.statvfs_result((*[4096] * 8, os.ST_RDONLY, 255)))
+    main(["check", directory, CLUSTER, "0"])
+    assert "ReadWritePaths=" in json.loads(capsys.readouterr().out)["problem"]
+
+
 def test_all_backups_are_found_the_newest_first(state, directory, monkeypatch):
     for second in (2, 1):
         at(monkeypatch, 1_700_000_000 + second)

@@ -82,6 +82,11 @@ def test_a_refused_file_operation_says_what_to_do(number):
     assert said.startswith(f"/d/META: could not write: {os.strerror(number)}; ")
 
 
+def test_a_read_only_directory_is_first_blamed_on_the_unit():
+    said = str(failure("write", "/d/META", OSError(errno.EROFS, os.strerror(errno.EROFS))))
+    assert said.index("ReadWritePaths=") < said.index("disk")
+
+
 def test_an_unknown_cause_is_named():
     assert str(failure("read", "/d", OSError(errno.ELOOP, "loops"))) == "/d: could not read: loops"
 

@@ -52,9 +52,7 @@ class Child:
                 # A node that is loading or exiting has no handler for the signal.
                 return 0 if status in (-signal.SIGTERM, -signal.SIGINT, -signal.SIGHUP) else status
             if status == EXIT_FAULT or (status == WRONG_USAGE and self.name == HOME and not self._has_served):
-                self._tell_end(
-                    status, "remove the cause or move its damaged data away, and restart the service"
-                )
+                self._tell_end(status, "remove the cause that the log names, and restart the service")
                 return status
             if time.monotonic() - began >= PAUSE_SECONDS_MAX:
                 pause = PAUSE_SECONDS_MIN

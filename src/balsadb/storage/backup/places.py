@@ -27,6 +27,7 @@ from balsadb.storage.backup.file import (
     write_backup,
     write_records,
 )
+from balsadb.storage.io.failures import READ_ONLY_REMEDY
 from balsadb.storage.io.files import OsFiles, free_bytes
 from balsadb.storage.io.writeback import REST_SECONDS, WRITE, sync_file_range
 
@@ -171,6 +172,8 @@ class Directory:
         path = self._path
         if not os.path.isdir(path):
             raise StorageError(f"{path} is no directory; make it, or mount it")
+        if os.statvfs(path).f_flag & os.ST_RDONLY:
+            raise StorageError(f"{path} is read-only; {READ_ONLY_REMEDY}")
         if not os.access(path, os.W_OK | os.X_OK):
             raise StorageError(f"{path} can't be written by this user")
         # Remove partial files before checking free space, since they may be what fills the disk.

@@ -14,6 +14,10 @@ from balsadb.errors import DataError, LocalFault, StorageError
 
 _ROOM: Final = "make room there, but not in the data directory, and start the node again"
 _PERMISSIONS: Final = "the data directory and all that is in it must belong to the user that runs the node"
+READ_ONLY_REMEDY: Final = (
+    "under systemd, name the directory in ReadWritePaths= and RequiresMountsFor= of the unit; "
+    "otherwise see how it is mounted, and look for errors of the disk in the system's log"
+)
 _REMEDIES: Final = {
     errno.ENOSPC: _ROOM,
     errno.EDQUOT: _ROOM,
@@ -22,7 +26,7 @@ _REMEDIES: Final = {
     errno.ENFILE: "the whole system has too many files open",
     errno.EACCES: _PERMISSIONS,
     errno.EPERM: _PERMISSIONS,
-    errno.EROFS: "the system's log tells why; after an error of the disk it is often mounted so",
+    errno.EROFS: READ_ONLY_REMEDY,
     errno.EIO: "the disk fails: see the system's log, and save the data directory before anything else",
 }
 _CAUSES: Final = {os.strerror(number): number for number in (*_REMEDIES, errno.ENOENT, errno.ENOMEM)}
