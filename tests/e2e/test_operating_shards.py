@@ -99,7 +99,8 @@ def test_status_doctor_and_digest_show_all_shards_from_any_address(shards, run, 
     findings = json.loads(run("doctor --json", *asked)[1])["findings"]
     # A busy machine may add findings about slow disks and turns.
     problems = [(one["shard"], one["problem"]) for one in findings if " ms" not in one["problem"]]
-    assert ("home", f"node 3 at {jobs} has the data, and waits for the split of the shard jobs") in problems
+    waiting = f"node 3 at {jobs} has the data, and waits for the split of the shard jobs"
+    assert ("home", f"there are new nodes for shards: {waiting}") in problems
     assert {one["severity"] for one in findings if (one["shard"], one["problem"]) in problems} == {"note"}
 
     status, out, _ = run("digest --json", *asked)

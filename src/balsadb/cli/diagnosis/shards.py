@@ -86,7 +86,7 @@ def newcomers(cluster: Cluster) -> Iterator[Finding]:
     if waiting:
         yield Finding(
             Severity.NOTE,
-            "; ".join(waiting),
+            f"there are new nodes for shards: {'; '.join(waiting)}",
             "This is normal while balsadb shard split or spread runs. Otherwise run that command, or give "
             "each node up with balsadb member remove.",
         )
