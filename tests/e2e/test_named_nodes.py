@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
+import resource
 import shutil
 import socket
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -33,7 +35,7 @@ class Nodes:
         self.port, self._peer_port = free_ports(2)
         self.processes: dict[str, subprocess.Popen] = {}
 
-    def start(self, *names: str, more: str = "", http: str = "off") -> None:
+    def start(self, *names: str, more: str = "", http: str = "off", limit=None) -> None:
         for name in names:
             flags = (
                 f"serve --name {name} --peers {','.join(sorted({A, B, C, name}))} {more} "
@@ -46,6 +48,7 @@ class Nodes:
                     stdin=subprocess.PIPE,
                     stderr=log,
                     stdout=log,
+                    preexec_fn=limit,
                     env=CLEAN | {EXIT_WITH_STDIN: "1"},
                 )
 
@@ -104,8 +107,8 @@ def test_a_node_that_cant_use_its_directory_or_a_port_changes_no_member(nodes):
     nodes.kill(B)
     volume = (nodes.directory / B).rename(nodes.directory / "unmounted")
 
-    def start_in_vain(status: int, more: str = "") -> None:
-        nodes.start(B, more=more)
+    def start_in_vain(status: int, more: str = "", limit=None) -> None:
+        nodes.start(B, more=more, limit=limit)
         assert nodes.processes[B].wait(60) == status
         nodes.kill(B)
         assert [member[1] for member in nodes.call(A, "RAFT", "MEMBERS")] == [1, 2, 3]
@@ -116,6 +119,8 @@ def test_a_node_that_cant_use_its_directory_or_a_port_changes_no_member(nodes):
     with socket.create_server((B, nodes.port)):
         start_in_vain(2)
     start_in_vain(2, f"--unix-socket {nodes.directory}/missing/socket")
+    for limit, most, status in (resource.RLIMIT_NOFILE, 256, 2), (resource.RLIMIT_FSIZE, 65_536, 3):
+        start_in_vain(status, limit=partial(resource.setrlimit, limit, (most, most)))
     shutil.rmtree(nodes.directory / B)
     volume.rename(nodes.directory / B)
     nodes.start(B)

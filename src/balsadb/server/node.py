@@ -31,17 +31,16 @@ from balsadb.server.clients.context.settings import Settings
 from balsadb.server.clients.net.listener import Listener
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.config import ServeConfig, complete_config
-from balsadb.server.http.port import HTTP_CONNECTIONS_MAX, HttpPort
+from balsadb.server.http.port import HttpPort
 from balsadb.server.peers import entering, joining
 from balsadb.server.peers.addresses import AddressBook
 from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.calls import Calls
-from balsadb.server.peers.connections import UNAUTHENTICATED_MAX, Peers
+from balsadb.server.peers.connections import Peers
 from balsadb.server.peers.rollout import turn_on_peer_tls
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
 from balsadb.server.peers.trust import PeerTrust
-from balsadb.server.preflight import listen
-from balsadb.server.runtime import descriptors
+from balsadb.server.preflight import listen, reserve_descriptors
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.data import NodeData
@@ -68,8 +67,6 @@ from balsadb.util import crc32c
 from balsadb.util.address import parse_address
 from balsadb.version import __version__
 
-MEMBERS_EXPECTED = 8
-"""Minimum number of peers for which file descriptors are reserved, since a cluster may grow."""
 DRAIN_SECONDS_MAX = 2.0
 """How long a stopping node waits for requests in flight."""
 
@@ -115,10 +112,7 @@ class Node:
         loop = asyncio.get_running_loop()
         self._started_ms = self._clock.monotonic_ms()
         protection.check(config)
-        # Reserve descriptors for peer and HTTP connections. Each count is doubled: a peer has one connection
-        # per direction, and a TLS port allows as many handshakes in progress as established connections.
-        others = 2 * (max(len(config.cluster), MEMBERS_EXPECTED) + UNAUTHENTICATED_MAX + HTTP_CONNECTIONS_MAX)
-        clients_max = descriptors.make_room(others, config.max_clients)
+        clients_max = reserve_descriptors(config)
         self._load_credentials(stack)
         self._data = data = NodeData(config, stack)
         turn_on_peer_tls(self.credentials.trust, data.directory, data.files)

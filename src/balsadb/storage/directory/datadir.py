@@ -77,16 +77,19 @@ def check_name(path: str) -> None:
         raise UsageError(text) from None
 
 
-def check_writable(path: str, files: Files) -> None:
-    """Raise what `DataDirectory.open` would for a new directory, and leave it without an identity."""
+def check_writable(path: str, files: Files, size: int) -> None:
+    """Raise what `DataDirectory.open` would for a new directory, or if `size` bytes don't fit into it."""
     check_name(path)
     files.make_directories(path)
     check_ours(path, files)
     with closing(files.lock(f"{path}/LOCK")):
-        with closing(files.open(f"{path}/META.tmp", create=True)) as file:
-            file.write([bytes(4096)], 0)
+        file = files.open(f"{path}/META.tmp", create=True)
+        try:
+            file.write([bytes(size)], 0)
             file.sync()
-        files.remove(f"{path}/META.tmp")
+        finally:
+            file.close()
+            files.remove(f"{path}/META.tmp")
 
 
 def check_ours(path: str, files: Files) -> None:
