@@ -19,8 +19,14 @@ from compatibility.releases import LAST, ROOT, sources
 
 HERE = Path(__file__).parent
 OF_THE_INTERFACE = ("client", "proxy", "redis_py", "lua", "kv/commands", "kv/documents", "kv/search")
-INTERNAL = ("client/core", "client/protocol", "proxy/comparison/test_faults.py")
-"""These drive or patch classes that no program can use."""
+OF_THE_PROXYS_PARTS = "abandoned_pops departures forks late_replies outages resends restore workers"
+INTERNAL = (
+    "client/core",
+    "client/protocol",
+    "proxy/comparison/test_faults.py",
+    *(f"proxy/test_{name}.py" for name in OF_THE_PROXYS_PARTS.split()),
+)
+"""These import, drive or patch classes that no program can use."""
 OF_THE_MANUAL = ("readme", "tutorial", "examples", "django_page")
 WORKERS = min((os.cpu_count() or 1) + 1, 8)
 
