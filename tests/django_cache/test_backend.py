@@ -1,0 +1,124 @@
+"""`balsadb.django.Cache` without a local cache. Django's own tests of it are in `tests/suites`."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis
+
+from balsadb.errors import UsageError
+from balsadb.redis import BlockingConnectionPool, Redis
+from balsadb.testing import LocalCluster
+
+
+@pytest.mark.parametrize(
+    ("location", "servers"),
+    [
+        ("balsadb://:a,b;c@db1,db2:7002/3?client_name=x", [("db1", 7001), ("db2", 7002)]),
+        (["balsadb://:a,b;c@db1,db2:7002/3?client_name=x"], [("db1", 7001), ("db2", 7002)]),
+        (["balsadb://:a,b;c@db1", "db2:7002/3?client_name=x"], [("db1", 7001), ("db2", 7002)]),
+        (
+            "redis://:a,b;c@db1/3?client_name=x;balsadb://:a,b;c@[::1]/3?client_name=x",
+            [("db1", 6379), ("::1", 7001)],
+        ),
+    ],
+)
+def test_a_location_names_all_nodes_and_one_database(make_cache, location, servers):
+    settings = make_cache(location)._cache.get_client().connection_pool.connection_kwargs
+    assert list(settings["host"].servers) == servers
+    assert (settings["db"], settings["password"], settings["client_name"]) == (3, "a,b;c", "x")
+
+
+@pytest.mark.parametrize(
+    ("location", "options", "text"),
+    [
+        ("", {}, "LOCATION: a URL begins with"),
+        ("db1,db2", {}, "LOCATION: a URL begins with"),
+        (["balsadb://db1", "balsadb://db2/1"], {}, "only their addresses may differ"),
+        ("balsadb://db1/1", {"pool_class": "redis.sentinel.SentinelConnectionPool"}, "has no failover"),
+    ],
+)
+def test_wrong_settings_are_refused(make_cache, location, options, text):
+    with pytest.raises(UsageError, match=text):
+        make_cache(location, **options).clear()
+
+
+def test_a_pool_of_redis_py_gets_failover(make_cache):
+    cache = make_cache("balsadb://db1/1", pool_class="redis.BlockingConnectionPool", max_connections=3)
+    pool = cache._cache.get_client().connection_pool
+    assert (type(pool), pool.max_connections) == (BlockingConnectionPool, 3)
+
+
+def test_equal_settings_share_a_client_until_a_test_overrides_them(make_cache):
+    from django.core.signals import setting_changed
+
+    def client(database=1, **options):
+        return make_cache(f"balsadb://db1/{database}", **options)._cache.get_client()
+
+    with ThreadPoolExecutor(8) as threads:
+        first, *others = threads.map(lambda _: client(), range(8))
+    assert all(other is first for other in others)
+    assert first is not client(2)
+    assert first is not client(socket_timeout=3)
+    setting_changed.send(None, setting="CACHES", value={}, enter=True)
+    assert first is not client()
+
+
+@pytest.mark.slow
+def test_it_stores_what_the_backend_of_django_stores(make_cache, url):
+    from django.core.cache.backends.redis import RedisCache
+
+    ours = make_cache(url)
+    theirs = RedisCache([url], {"OPTIONS": {"pool_class": "balsadb.redis.ConnectionPool"}})
+    ours.set_many({"number": 7, "list": [1, "two"]})
+    assert theirs.incr("number") == 8
+    theirs.set("text", "three")
+    keys = ["number", "list", "text"]
+    assert ours.get_many(keys) == theirs.get_many(keys) == {"number": 8, "list": [1, "two"], "text": "three"}
+    theirs._cache.get_client().connection_pool.disconnect()
+    with Redis.from_url(url.removesuffix("/1")) as broker:
+        broker.rpush("celery", "a task")
+        ours.clear()
+        assert broker.keys() == [b"celery"]
+    assert ours.get("text") is None
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_fork_has_connections_of_its_own(make_cache, url):
+    cache = make_cache(url)
+    cache.set("count", 0)
+    taken = threading.Thread(target=cache._cache.get_client().connection_pool._lock.acquire)
+    child = os.fork()
+    if child == 0:
+        status = 1
+        try:
+            taken.start()  # as if a thread of the parent had been in the pool
+            taken.join()
+            status = int(not all(cache.incr("count") for _ in range(50)))
+        finally:
+            os._exit(status)
+    for _ in range(50):
+        cache.incr("count")
+    assert os.waitpid(child, 0)[1] == 0
+    assert cache.get("count") == 100
+
+
+@pytest.mark.slow
+@pytest.mark.extra
+def test_the_circuit_breaker_opens_for_all_instances(make_cache):
+    with LocalCluster(nodes=1) as cluster:
+        url = f"balsadb://{cluster.servers[0]}/1?socket_timeout=2"
+        make_cache(url, circuit_breaker=True).set("key", 1)
+        cluster.pause(1)
+        with pytest.raises(redis.RedisError):
+            make_cache(url, circuit_breaker=True).get("key")
+        began = time.monotonic()
+        with pytest.raises(redis.ConnectionError):
+            make_cache(url, circuit_breaker=True).get("key")
+        assert time.monotonic() - began < 2
+        cluster.resume(1)
