@@ -40,7 +40,7 @@ PACKAGES: Final[Mapping[str, str]] = {
     "redis-cli": "redis-tools",
     "redis-server": "redis-server",
     "sh": "dash",
-    "systemd-analyze": "systemd",  # judges the unit file
+    "systemd-analyze": "systemd",  # judges the unit file; its package also runs it
     "valgrind": "valgrind",  # counts instructions
 }
 """The package of Debian that has each program. Where there is none, .ci/install uses conda-forge."""
