@@ -45,7 +45,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     Writes run in a session, so they take effect exactly once however often they are retried. `timeout` limits
     each call in seconds, retries included; None waits forever. Keys and values may be `str` (sent as UTF-8),
     `bytes` or `int`. Replies are `bytes`, or `str` with `decode_responses=True`. `db` selects the database
-    (default 0).
+    (default 0). `read_leases=True` makes reads faster, but lets them trust the clocks of the nodes.
 
     `tls` (see `Tls`) or the BALSADB_TLS_* variables turn on TLS, with verification of the servers.
 

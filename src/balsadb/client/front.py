@@ -5,14 +5,15 @@ from __future__ import annotations
 import os
 import random
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeAlias, TypedDict, cast
 
 from balsadb.client.config.credentials import make_credentials
 from balsadb.client.config.log import warn
-from balsadb.client.config.resolution import only_servers, refuse_options, resolve
-from balsadb.client.config.servers import SERVERS_VARIABLE, Said, read_servers
+from balsadb.client.config.resolution import only_servers, read_options, resolve
+from balsadb.client.config.servers import SERVERS_VARIABLE, Said, read_flag, read_servers
 from balsadb.client.config.tls import TlsSetting, client_contexts
 from balsadb.client.core.call import ClerkOptions
 from balsadb.client.core.cluster.cluster_map import ClusterMap
@@ -50,6 +51,7 @@ class Settings(TypedDict, total=False):
     password: str | bytes | None
     tls: TlsSetting
     db: int | None
+    read_leases: bool | None
 
 
 class Front(Generic[Text]):
@@ -66,6 +68,7 @@ class Front(Generic[Text]):
         tls: TlsSetting = None,
         decode_responses: bool = False,
         db: int | None = None,
+        read_leases: bool | None = None,
     ) -> None:
         if db is not None and (type(db) is not int or db < 0):
             raise UsageError(f"db: {db!r} is not the number of a database")
@@ -74,9 +77,12 @@ class Front(Generic[Text]):
         if servers is not None:
             said = said.over(read_servers(servers, "servers"))
         target = resolve(said, os.environ if tls is None else only_servers(os.environ))
-        refuse_options(target, SERVERS_VARIABLE if servers is None else "servers")
+        in_url = read_options(target, SERVERS_VARIABLE if servers is None else "servers", "read_leases")
         self._addresses = target.addresses
         self._options = options or ClerkOptions()
+        leases = in_url.get("read_leases") if read_leases is None else read_leases
+        if leases is not None:
+            self._options = replace(self._options, read_leases=read_flag(leases, "read_leases"))
         self._credentials = make_credentials(target.username, target.password)
         self._tls_setting = (target.tls or False) if tls is None else tls
         self._tls = client_contexts(self._tls_setting)

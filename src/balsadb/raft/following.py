@@ -145,6 +145,8 @@ def handle_heartbeat(core: Core, message: Heartbeat) -> None:
     if message.matches:
         follower.matches = dict(message.matches)
     _see_round(follower, message.round)
+    if message.asks_promise:
+        follower.is_promise_asked = True
     follower.unheard = message.unheard
     follower.round_due = True
     follower.round_echo = max(follower.round_echo, message.sent)
@@ -215,8 +217,11 @@ def flush(core: Core, follower: Follower) -> None:
         core.outbox.append(AppendResponse(core.id, leader, core.term, match, False, 0, 0, 0, core.wall_ms))
     if follower.round_due:
         follower.round_due = False
-        promises = core.promise.leases_on and follower.round_seen > follower.round_acked
+        promises = follower.is_promise_asked or (
+            core.promise.leases_on and follower.round_seen > follower.round_acked
+        )
         if promises:
+            follower.is_promise_asked = False
             core.promise.make(core.steady_ms)
         follower.round_acked = number = follower.round_seen
         match = _match(core, follower)

@@ -109,6 +109,8 @@ class Heartbeat(Addressed, frozen=True, tag=5):
     resigns: bool = False
     """True in the last message of a leader that hears no quorum, so that followers campaign at once (rule
     M3)."""
+    asks_promise: bool = False
+    """True if the leader wants a lease (rule R7). Versions before 0.7.0 ignore it."""
 
 
 class RoundAck(Addressed, frozen=True, tag=6):

@@ -305,14 +305,15 @@ class Node:
             raise InvariantError(f"entries of kind {kind.name} are not proposed this way")
         return replication.append_own(core, leader, kind, payload).index
 
-    def read_index(self, context: int) -> bool:
+    def read_index(self, context: int, by_lease: bool = False) -> bool:
         """Ask for an index at which a linearizable read may be served.
 
         `context` identifies the read and must be unique per call. If this returns True, `context` later
         appears in `Ready.reads` or `Ready.dropped_reads`. With leases, the last time that this node was told
-        must have been read after the read arrived.
+        must have been read after the read arrived. `by_lease` lets a leader use its lease although
+        `use_leases` is off.
         """
-        return reads.read_index(self.core, context)
+        return reads.read_index(self.core, context, by_lease)
 
     def transfer_leadership(self, to: NodeId = NO_NODE) -> NodeId:
         """Transfer leadership to `to`, or to the most up-to-date follower (thesis 3.10).

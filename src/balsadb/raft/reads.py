@@ -32,11 +32,24 @@ def waiting_contexts(core: Core) -> list[int]:
     return []
 
 
-def read_index(core: Core, context: int) -> bool:
+def want_lease(core: Core) -> bool:
+    """Have a leader ask for promises in its next round, and tell whether it has a lease now."""
+    leader = core.state
+    if not isinstance(leader, Leader):
+        return False
+    lease = leader.lease
+    if is_quorum_of(core.halves, (core.id,)):
+        lease.until_ms = core.steady_ms + core.options.lease_ms  # nobody else can be elected
+    lease.is_wanted = not lease.is_fresh(core.steady_ms, core.options.lease_ms)
+    return core.steady_ms < lease.until_ms
+
+
+def read_index(core: Core, context: int, by_lease: bool) -> bool:
     """Start a ReadIndex request for a local read. Return False if it can't be made now."""
     state = core.state
     if isinstance(state, Leader):
-        return _arrive(core, state, PendingRead(core.id, core.boot, context, _fixed_index(core, state)))
+        read = PendingRead(core.id, core.boot, context, _fixed_index(core, state))
+        return _arrive(core, state, read, by_lease)
     if not isinstance(state, Follower) or state.leader == NO_NODE:
         return False
     sent = sum(len(contexts) for _, contexts in state.reads_sent.values()) if state.reads_sent else 0
@@ -55,11 +68,11 @@ def _fixed_index(core: Core, leader: Leader) -> int:
     return max(core.log.commit_index, leader.first_index)
 
 
-def _arrive(core: Core, leader: Leader, read: PendingRead) -> bool:
+def _arrive(core: Core, leader: Leader, read: PendingRead, by_lease: bool) -> bool:
     """Confirm a read at once under a lease, or if leader and requester form a quorum; else queue it."""
-    if core.promise.leases_on and core.steady_ms < leader.lease.until_ms:
+    if (by_lease or core.promise.leases_on) and core.steady_ms < leader.lease.until_ms:
         _answer(core, leader, read)
-        if not leader.reads_count and 2 * (leader.lease.until_ms - core.steady_ms) < core.options.lease_ms:
+        if not (leader.reads_count or leader.lease.is_fresh(core.steady_ms, core.options.lease_ms)):
             _queue(core, leader, PendingRead(NO_NODE, 0, 0, 0))  # nobody's read, whose round renews the lease
         return True
     if is_quorum_of(core.halves, (core.id, read.source)):
@@ -89,16 +102,25 @@ def handle_request(core: Core, message: ReadIndexRequest) -> None:
     progress.heard = core.now
     thrifty.note_need(core, leader, message.source)
     index = _fixed_index(core, leader)
-    _arrive(core, leader, PendingRead(message.source, message.boot, message.counter, index))
+    _arrive(core, leader, PendingRead(message.source, message.boot, message.counter, index), False)
 
 
-def begin_round(core: Core, leader: Leader) -> None:
-    """Start a new ReadIndex round for the waiting reads, so no earlier message can confirm them (rule R2)."""
+def begin_round(core: Core, leader: Leader) -> bool:
+    """Start a new ReadIndex round for the waiting reads, so no earlier message can confirm them (rule R2).
+
+    Returns True if the round asks for promises, which only a heartbeat can do.
+    """
     leader.round += 1
     leader.reads_pending.append((leader.round, leader.reads_unsent))
     leader.reads_unsent = []
-    if core.promise.leases_on:
-        leader.lease.ask(core.id, leader.round, core.steady_ms, core.options.lease_ms)
+    lease = leader.lease
+    is_wanted = lease.is_wanted and not lease.is_given_up
+    if is_wanted:
+        lease.is_wanted = False
+        lease.asks_until_ms = core.steady_ms + core.options.lease_ms
+    if is_wanted or core.promise.leases_on:
+        lease.ask(core.id, leader.round, core.steady_ms, core.options.lease_ms)
+    return is_wanted
 
 
 def acknowledge_round(core: Core, leader: Leader, source: NodeId, number: Round) -> None:

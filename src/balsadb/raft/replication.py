@@ -169,6 +169,7 @@ def _send_heartbeat(
             matches,
             unheard,
             resigns,
+            core.steady_ms < leader.lease.asks_until_ms,
         )
     )
     peer.round_sent = leader.round
@@ -181,8 +182,7 @@ def _send_heartbeat(
 def flush(core: Core, leader: Leader) -> None:
     """Send the pending appends, the heartbeats that reads wait for, and the `CommitAdvance` messages."""
     to_spared, leader.to_spared, leader.dirty = leader.to_spared, False, False
-    if leader.reads_unsent:
-        reads.begin_round(core, leader)
+    asks_promises = reads.begin_round(core, leader) if leader.reads_unsent else False
     log = core.log
     last, commit, round_ = log.last_index, log.commit_index, leader.round
     # Followers with the same next index share one tuple of entries.
@@ -193,7 +193,7 @@ def flush(core: Core, leader: Leader) -> None:
             continue
         if peer.next <= last or (peer.pace is Pace.PROBE and not peer.probe_sent):
             _send_appends(core, leader, peer, shared)
-        if peer.round_sent < round_ and peer.votes and leader.reads_pending:
+        if (asks_promises or peer.round_sent < round_) and peer.votes and leader.reads_pending:
             # Rule R4: if no append has carried the ReadIndex round to this follower (for example, because its
             # window is full), send the round in a heartbeat.
             _send_heartbeat(core, leader, peer)

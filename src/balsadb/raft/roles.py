@@ -36,6 +36,7 @@ class Follower:
         "deadline",
         "elapsed",
         "hurry_until",
+        "is_promise_asked",
         "leader",
         "leader_commit",
         "matches",
@@ -79,6 +80,8 @@ class Follower:
         """Newest ReadIndex round acknowledged to this leader."""
         self.round_due = False
         """True if a `RoundAck` must be sent."""
+        self.is_promise_asked = False
+        """True if the next `RoundAck` answers a heartbeat that asks for a promise (rule R7)."""
         self.round_echo: Index = 0
         """The value of `Heartbeat.sent` that the next `RoundAck` echoes."""
         self.reads_unsent: list[int] = []

@@ -12,12 +12,13 @@ import os
 import weakref
 from collections.abc import Iterable, Iterator, Sequence
 from contextvars import ContextVar
+from dataclasses import replace
 from functools import partial
 from typing import Any, ClassVar, Final
 
+from balsadb.client.config.servers import read_flag
 from balsadb.client.core.call import Address
 from balsadb.client.failover.state import ConnectionState
-from balsadb.redis.breaker import read_flag
 from balsadb.redis.carrier import Carrier
 from balsadb.redis.failover import LISTENING, TIMEOUT, Conversation
 from balsadb.redis.parsers import adapted, decode_strings, decoder
@@ -50,11 +51,13 @@ class FailOver(Base):
     def __init__(self, host: str = "", port: int | None = None, **settings: Any) -> None:
         self._patience = settings.get("socket_timeout") or TIMEOUT
         self._servers, settings = locate(type(self), {"host": host, "port": port, **settings})
-        has_breaker = read_flag(settings.pop("circuit_breaker", False))
+        has_breaker = read_flag(settings.pop("circuit_breaker", False), "circuit_breaker")
+        has_leases = read_flag(settings.pop("read_leases", False), "read_leases")
         make_another = partial(type(self), **settings)
         settings["socket_connect_timeout"] = settings.get("socket_connect_timeout") or CONNECT_TIMEOUT
         settings["health_check_interval"] = 0  # heartbeats replace health checks
-        setup = Setup(self._servers, choose_options(settings), has_breaker, self._carrier, make_another)
+        options = replace(choose_options(settings), read_leases=has_leases)
+        setup = Setup(self._servers, options, has_breaker, self._carrier, make_another)
         self.pid = os.getpid()
         super().__init__(**settings)
         self._decode_frame = decoder(self._parser.parse_error)

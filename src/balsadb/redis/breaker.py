@@ -11,7 +11,7 @@ from typing import Final
 from balsadb.client.config.log import warn
 from balsadb.client.core.cluster.cluster_map import Shard
 from balsadb.client.protocol.encoding import Kind, command
-from balsadb.errors import CommandError, UsageError
+from balsadb.errors import CommandError
 from balsadb.redis.sockets import Driver, Setup
 
 PROBE_SECONDS: Final = 3.0
@@ -19,14 +19,6 @@ PROBE_SECONDS: Final = 3.0
 
 _probed: dict[tuple[int, Shard], object] = {}
 """The shards that have a thread, by process."""
-
-
-def read_flag(value: object) -> bool:
-    """Return the setting `circuit_breaker`, which is text if it comes from a URL. Raises UsageError."""
-    text = str(value).lower()
-    if text not in ("true", "yes", "on", "1", "false", "no", "off", "0", "none"):
-        raise UsageError(f"circuit_breaker: {value!r} is neither true nor false")
-    return text in ("true", "yes", "on", "1")
 
 
 def watch_over(shard: Shard, slot: int, setup: Setup) -> None:

@@ -139,7 +139,7 @@ class Client(Base):
 
 def _take_ours(settings: dict[str, Any]) -> dict[str, Any]:
     """Remove and return the settings that redis-py does not know."""
-    return {"circuit_breaker": settings.pop("circuit_breaker")} if "circuit_breaker" in settings else {}
+    return {name: settings.pop(name) for name in ("circuit_breaker", "read_leases") if name in settings}
 
 
 def _class_of_connections(pool: Any) -> type:

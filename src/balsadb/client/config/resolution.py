@@ -83,12 +83,18 @@ def only_servers(environment: Mapping[str, str]) -> Mapping[str, str]:
     return {SERVERS_VARIABLE: environment.get(SERVERS_VARIABLE, "")}
 
 
-def refuse_options(target: Target, source: str) -> Target:
-    """Return the target, unless its URL has options of redis-py, which only `balsadb.redis` knows."""
-    if target.options:
-        name = target.options.partition("=")[0]
-        raise UsageError(f"{source}: a URL has no other options here than db, and this one has {name!r}")
-    return target
+def read_options(target: Target, source: str, *known: str) -> dict[str, str]:
+    """Return the options of a target's URL. Raises UsageError for one that is not `known`."""
+    options: dict[str, str] = {}
+    for option in filter(None, target.options.split("&")):
+        name, _, value = option.partition("=")
+        if name not in known:
+            names = " and ".join(("db", *known))
+            raise UsageError(
+                f"{source}: a URL has no other options here than {names}, and this one has {name!r}"
+            )
+        options[name] = value
+    return options
 
 
 def find_target(servers: str | Iterable[str] | None, what: str = "servers") -> Target:
@@ -98,4 +104,5 @@ def find_target(servers: str | Iterable[str] | None, what: str = "servers") -> T
     """
     said = Said() if servers is None else read_servers(servers, what)
     target = resolve(said, only_servers(os.environ))
-    return refuse_options(target, SERVERS_VARIABLE if servers is None else what)
+    read_options(target, SERVERS_VARIABLE if servers is None else what)
+    return target

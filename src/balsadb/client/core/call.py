@@ -103,6 +103,8 @@ class ClerkOptions:
     A server sends one every 0.2 s to a client that waits. The limit doubles, up to `answer_timeout`, each
     time that all servers in turn have been silent.
     """
+    read_leases: bool = False
+    """Let the leader answer reads under a lease, which saves a round trip and trusts the nodes' clocks."""
 
     def first_wait(self, command: Command) -> float:
         """Return what a command's deadline must allow for blocking; the core extends it as needed."""

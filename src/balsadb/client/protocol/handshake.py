@@ -12,6 +12,9 @@ ASK_FOR_TAG: Final = encode("CLERK", "HELLO")
 ASK_FOR_HEARTBEATS: Final = encode("HEARTBEAT")
 """Its reply is the text of the error replies that are heartbeats. An older server replies with an error."""
 
+ASK_FOR_LEASES: Final = encode("CLERK", "LEASES")
+"""Lets the leader answer the connection's reads under a lease. An older server replies with an error."""
+
 ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
 """The query for the members on a connection without a tag. It needs a permission, unlike `ASK_FOR_TAG`."""
 

@@ -61,6 +61,7 @@ CLERK: Final = (
         level=UNSHARED,
     ),
     sub("HELP", 2, _HELP, "Print the subcommands", _OWN, level=UNSHARED),
+    sub("LEASES", 2, _MUTE, "Let the leader answer reads under a lease", _OWN, level=UNSHARED),
     sub("LEAVE", 2, _MUTE, "Treat long reads as after a half-close", _OWN, level=UNSHARED),
     sub("WATCH", -4, _MUTE, "Make a transaction depend on revisions of keys", _OWN, level=UNSHARED),
 )

@@ -11,6 +11,9 @@ ReadIndex also bounds staleness: once the read index is applied, this node has e
 acknowledged before the request was sent. Other messages from the leader prove no such thing, since they may
 have been delayed and their sender deposed. So a node sends ReadIndex requests periodically even without
 reads.
+
+If `read-leases` is off, a lease confirms only reads of connections that allow it (rule R7). So it confirms no
+batch with another read in it, no batch that was asked earlier, and no bound on staleness.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from balsadb.raft.node import Node
+from balsadb.raft.reads import want_lease
 from balsadb.raft.ready import ReadState
 from balsadb.raft.types import Index, Term
 from balsadb.replica.batching.reads import ReadBatching
@@ -36,11 +40,13 @@ _NOT: Final = Wait.NOT
 class ReadIndexBatch:
     """Requests that wait for one read index."""
 
-    __slots__ = ("asked_ms", "requests")
+    __slots__ = ("asked_ms", "is_leased", "requests")
 
-    def __init__(self, requests: list[Request], asked_ms: int) -> None:
+    def __init__(self, requests: list[Request], asked_ms: int, is_leased: bool) -> None:
         self.requests = requests
         self.asked_ms = asked_ms
+        self.is_leased = is_leased
+        """True if a lease has confirmed them, because all their connections allow that."""
 
 
 class Reads(RequestQueue):
@@ -123,8 +129,16 @@ class Reads(RequestQueue):
         if not (requests or is_probe):
             return
         self._context += 1
-        if self._node.read_index(self._context):
-            self._asked[self._context] = ReadIndexBatch(requests, now_ms)
+        allowing = 0
+        for request in requests:
+            if request.order.allows_leases:
+                allowing += 1
+        has_lease = allowing > 0 and want_lease(self._node.core)
+        is_leased = has_lease and allowing == len(requests) and not (asked or is_probe)
+        if is_leased and self._node.read_index(self._context, by_lease=True):
+            asked[self._context] = ReadIndexBatch(requests, now_ms, True)
+        elif self._node.read_index(self._context):
+            asked[self._context] = ReadIndexBatch(requests, now_ms, False)
             self._asked_last_ms, self.watched = now_ms, False
         else:
             self._waiting = requests
@@ -184,7 +198,8 @@ class Reads(RequestQueue):
         requests: list[Request] = []
         while confirmed and confirmed[0][0] <= applied:
             batch = confirmed.popleft()[2]
-            self._fresh_ms = max(self._fresh_ms or 0, batch.asked_ms)
+            if not batch.is_leased:
+                self._fresh_ms = max(self._fresh_ms or 0, batch.asked_ms)
             requests += [request for request in batch.requests if request.replies is None]
         return requests
 

@@ -166,6 +166,7 @@ class ConnectionOrder:
     """Keeps the requests of one connection in order. `owner` is opaque data of the driver."""
 
     __slots__ = (
+        "allows_leases",
         "answered",
         "backlog",
         "gapless",
@@ -204,6 +205,8 @@ class ConnectionOrder:
         self.gapless = False
         """True after HEARTBEAT: a retryable refusal also refuses all later requests (rule P9), and a node
         that is cut off refuses at once (rule M5)."""
+        self.allows_leases = False
+        """True if the leader may answer this connection's reads under a lease (rule R7)."""
         self.submitted = 0
         """The `Request.number` of the newest request."""
         self.refused_from = 0

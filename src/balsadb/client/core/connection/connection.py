@@ -30,6 +30,7 @@ from balsadb.client.core.waiting import INTERRUPT, Waiting
 from balsadb.client.protocol.encoding import Kind
 from balsadb.client.protocol.handshake import (
     ASK_FOR_HEARTBEATS,
+    ASK_FOR_LEASES,
     ASK_FOR_MEMBERS,
     ASK_FOR_TAG,
     Handshake,
@@ -147,7 +148,7 @@ class Connection:
         command = self.greetings.popleft()
         if isinstance(reply, ErrorReply):
             rejected = read_rejection(reply.text, is_login(command))
-            if rejected.error is None or command not in (ASK_FOR_TAG, ASK_FOR_HEARTBEATS):
+            if rejected.error is None or command not in (ASK_FOR_TAG, ASK_FOR_HEARTBEATS, ASK_FOR_LEASES):
                 return rejected
             self.dialect.needs_login = demands_login(reply)
             return LoginDemanded() if self.dialect.needs_login else HandshakeReply()
@@ -160,7 +161,7 @@ class Connection:
             text = self.decode(reply)
             self.dialect.heartbeat = text if isinstance(text, bytes) else b""
             return HandshakeReply()
-        return Restored(reply)
+        return HandshakeReply() if command == ASK_FOR_LEASES else Restored(reply)
 
     # ------------------------------------------------------------------ sending
 

@@ -19,7 +19,7 @@ from balsadb.client.core.context import Context
 from balsadb.client.core.shard.call_queue import CallQueue
 from balsadb.client.core.shard.connections import Connections
 from balsadb.client.core.shard.retry_rule import RetryRule
-from balsadb.client.protocol.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_TAG, Handshake
+from balsadb.client.protocol.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_LEASES, ASK_FOR_TAG, Handshake
 from balsadb.util.address import format_address
 
 
@@ -39,6 +39,8 @@ class Connector:
         self._rule = rule
         self._connections = connections
         self._asks = [] if context.options.heartbeat_timeout is None else [ASK_FOR_TAG, ASK_FOR_HEARTBEATS]
+        if context.options.read_leases:
+            self._asks.append(ASK_FOR_LEASES)
         self._speaks_tls: dict[Address, bool] = {}  # the results of probes
         self._closed_by: Address | None = None  # the server that has just closed a listener's connection
 
@@ -55,7 +57,8 @@ class Connector:
 
     def ask_for_shards(self) -> None:
         """Let later handshakes tell all shards, even if they ask for no heartbeats."""
-        self._asks = self._asks or [ASK_FOR_TAG]
+        if ASK_FOR_TAG not in self._asks:
+            self._asks = [ASK_FOR_TAG, *self._asks]
 
     # ------------------------------------------------------------------ the handshake
 

@@ -29,6 +29,11 @@ def _hello(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return [client.tag[:-1], members, client.born, view.shards.directory(), view.shards.lineage()]
 
 
+def _leases(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    client.allows_leases = True
+    return OK
+
+
 def _leave(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     client.has_left = True
     return OK
@@ -36,5 +41,11 @@ def _leave(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 CLERK: Final = Container(
     b"CLERK",
-    {b"DISCARD": lambda *_: OK, b"HELLO": _hello, b"LEAVE": _leave, b"WATCH": lambda *_: _WITHOUT_MULTI},
+    {
+        b"DISCARD": lambda *_: OK,
+        b"HELLO": _hello,
+        b"LEASES": _leases,
+        b"LEAVE": _leave,
+        b"WATCH": lambda *_: _WITHOUT_MULTI,
+    },
 )

@@ -66,6 +66,7 @@ class ClientState:
 
     __slots__ = (
         "address",
+        "allows_leases",
         "born",
         "created_ms",
         "database",
@@ -150,6 +151,8 @@ class ClientState:
         """The reply to HEARTBEAT, which is also the text of each heartbeat; empty while they are off."""
         self.tag = b""
         """A random word and a space, which precede the node's own errors; empty before CLERK HELLO."""
+        self.allows_leases = False
+        """True after CLERK LEASES: the leader may answer this client's reads under a lease (rule R7)."""
         self.has_left = False
         """True after CLERK LEAVE: the client behind a proxy has closed its sending side."""
         self.held_bytes = 0
@@ -179,6 +182,7 @@ class ClientState:
         self.database = 0
         self.replies = Replies.ALL
         self.readonly = False
+        self.allows_leases = False
         self.no_evict = False
         self.no_touch = False
         self.queued = -1

@@ -328,6 +328,7 @@ class ClientConnection(Client):
         registry = self._registry
         replies = self._replies
         self.state.last_command_ms = registry.replica.wall_ms
+        self._order.allows_leases = self.state.allows_leases
         replies.items.append(request)
         replies.unanswered += request.answers
         if replies.unanswered > UNANSWERED_COMMANDS_MAX or self._order.held_bytes > UNANSWERED_BYTES_MAX:
