@@ -7,6 +7,7 @@ from typing import Any, ClassVar, Self
 
 from balsadb.errors import UsageError
 from balsadb.redis.adapter import FailOver
+from balsadb.redis.django_location import refuse_piece
 from balsadb.redis.kinds import Kinds, warn_without_failover
 from balsadb.redis.settings import Host, find_settings, one_of
 
@@ -52,6 +53,7 @@ class Pool(Base):
     @classmethod
     def from_url(cls, url: str, **settings: Any) -> Self:
         """Return a pool for `balsadb://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE`; with TLS `balsadbs://`."""
+        refuse_piece(url)
         return cls(**cls.kinds.settle(url, settings))
 
 

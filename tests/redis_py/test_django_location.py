@@ -1,0 +1,49 @@
+"""A LOCATION that Django splits at its commas never leads to another database."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from balsadb.redis import Redis
+from installed import require_package
+
+pytestmark = [pytest.mark.slow, pytest.mark.extra]
+
+POOL = "balsadb.redis.ConnectionPool"
+BACKENDS = {
+    "django": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "OPTIONS": {"pool_class": POOL}},
+    "django_redis": {"BACKEND": "django_redis.cache.RedisCache", "OPTIONS": {"CONNECTION_POOL_CLASS": POOL}},
+}
+PROGRAM = """
+from django.conf import settings
+settings.configure(CACHES={{"default": {cache!r}}})
+from django.core.cache import cache
+cache.clear()
+cache.set("page", "text")
+assert cache.get("page") == "text"
+"""
+
+
+def use(package, location):
+    require_package(package)
+    program = PROGRAM.format(cache={**BACKENDS[package], "LOCATION": location})
+    return subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60)
+
+
+@pytest.mark.parametrize("package", BACKENDS)
+def test_one_url_with_commas_is_refused_before_it_clears_database_0(package, url):
+    with Redis.from_url(url) as broker:
+        broker.rpush("celery", "a task")
+        assert "UsageError: CACHES['default']: Django splits" in use(package, f"{url}/1").stderr
+        assert broker.keys() == [b"celery"]
+
+
+@pytest.mark.parametrize("package", BACKENDS)
+def test_a_url_for_each_node_works(package, cluster, url):
+    done = use(package, ",".join(f"balsadb://{server}/1" for server in cluster.servers))
+    assert done.returncode == 0, done.stderr
+    with Redis.from_url(f"{url}/1") as cache:
+        assert cache.keys() == [b":1:page"]
