@@ -76,7 +76,10 @@ def _begin_worker(sender: Any, **_: Any) -> None:
 
 
 @signals.worker_init.connect  # type: ignore[untyped-decorator]
-def _prepare_worker(**_: Any) -> None:
+def _prepare_worker(sender: Any, **_: Any) -> None:
+    # A spawned process of the pool imports only these modules, and kombu has no entry point for transports.
+    settings = sender.app.conf
+    settings.include = (*settings.include, "balsadb.redis.celery")
     _let_remote_control_wait()
 
 
