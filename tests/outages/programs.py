@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import subprocess
+import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -17,6 +18,7 @@ from django.core.cache.backends.redis import RedisCache
 
 import balsadb.redis
 from balsadb import BlockingClerk, ClerkOptions
+from balsadb.django import Cache
 from outages import tasks
 from outages.celery_app import make_app
 
@@ -67,9 +69,10 @@ def redis_py(target: Target, **options: object) -> Iterator[Caller]:
 
 
 @contextmanager
-def django_cache(target: Target, **options: object) -> Iterator[Caller]:
-    options = {"pool_class": "balsadb.redis.ConnectionPool", **target.options, **options}
-    cache = RedisCache([target.url], {"OPTIONS": options, "KEY_FUNCTION": lambda key, *_: key})
+def django_cache(target: Target, backend: type[RedisCache] = Cache, **options: object) -> Iterator[Caller]:
+    # Our backend shares its pool among equal settings, but each caller stands for a process.
+    options = {"client_name": uuid.uuid4().hex, **target.options, **options}
+    cache = backend([target.url], {"OPTIONS": options, "KEY_FUNCTION": lambda key, *_: key})
     yield lambda name: cache.add(name, 1, timeout=None)  # a second run would reply False
 
 

@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager
 from functools import partial
 from typing import NamedTuple
 
+from django.core.cache.backends.redis import RedisCache
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
@@ -78,12 +79,13 @@ Job = partial(Row, steps=STEPS[:1])
 Held = partial(Row, steps=STEPS, is_held=True)
 rq_jobs = partial(rq_job, dependent=True)
 celery_results = partial(celery_chain, results=True)
+stock_django_cache = partial(django_cache, backend=RedisCache, pool_class="balsadb.redis.ConnectionPool")
 ioredis = partial(node_client, library="ioredis")
 
 MAIN_ROWS = {
     "clerk": Row("the Clerk", DIRECT, clerk, 10),
     "redis": Row("`balsadb.redis`", DIRECT, redis_py, 10),
-    "django": Row("Django's cache", DIRECT, django_cache, 10),
+    "django": Row("`balsadb.django.Cache`", DIRECT, django_cache, 10),
     "celery": Chain("Celery", CELERY, celery_chain, 60),
     "celery-busy": Held("Celery, busy worker", CELERY, celery_chain, 60),
     "rq": Job("RQ", RQ, rq_job, 10),
@@ -96,8 +98,9 @@ MAIN_ROWS = {
 
 ROWS = MAIN_ROWS | {
     "django-breaker": Row(
-        "Django's cache, `circuit_breaker`", DIRECT, partial(django_cache, circuit_breaker=True), 10
+        "`balsadb.django.Cache`, `circuit_breaker`", DIRECT, partial(django_cache, circuit_breaker=True), 10
     ),
+    "django-stock": Row("Django's Redis backend", DIRECT, stock_django_cache, 10),
     "celery-results": Chain("Celery with results", RESULTS, celery_results, 60),
     "celery-results-busy": Held("Celery with results, busy worker", RESULTS, celery_results, 60),
     "rq-busy": Held("RQ, busy worker", BUSY_RQ, rq_jobs, 10),
