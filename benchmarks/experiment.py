@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
+from lan import Lan
 from systems import Ours, System
 from tables import Runs
 
@@ -54,10 +55,11 @@ class Experiment:
         nodes: int = 3,
         settings: Mapping[str, object] | None = None,
         prefix: Sequence[str] = (),
+        lan: Lan | None = None,
     ) -> Ours:
         """Start a cluster of the build with this name, or else of this Python's build."""
         command = [*prefix, self.builds.get(name, sys.executable), "-P", "-m", "balsadb.cli.serve"]
-        return self.start(Ours(self.directory / name, nodes, settings, command))
+        return self.start(Ours(self.directory / name, nodes, settings, command, lan))
 
     def turns(self, items: Iterable[T], share: float = 1) -> Iterator[T]:
         """Yield each item once a round, for a share of the usual rounds but at least two.

@@ -2,8 +2,9 @@
 
     .venv-native/bin/python benchmarks/page.py --plain .venv/bin/python
 
-Needs etcd, Redis and Valkey, Celery and RQ, and a quiet machine. After each part, its runs are saved in
-build/bench/ and its tables are written. A part that fails does not stop the others, but sets the exit status.
+Needs etcd, Redis and Valkey, Django, Celery and RQ, and a quiet machine. After each part, its runs are
+saved in build/bench/ and its tables are written. A part that fails does not stop the others, but sets the
+exit status.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 import comparisons
+import django_pages
 import sizing
 from balsadb.version import is_compiled
 from commands import measure_commands
@@ -35,6 +37,8 @@ from timeline import draw, measure_timelines
 
 RESULTS = ROOT / "build/bench"
 PARTS: dict[str, Callable[[Experiment], None]] = {
+    "django": django_pages.measure_pages,
+    "django-lan": django_pages.measure_pages_on_a_lan,
     "rates": comparisons.measure_rates,
     "timelines": measure_timelines,
     "applying": comparisons.measure_applying,
@@ -54,6 +58,10 @@ def _with_ratio(corner: str, column: str, other: str) -> Callable[[Runs], str]:
 
 
 PLACES: list[tuple[Path, str, Callable[[Runs], str]]] = [
+    (README, "django", django_pages.show_headline),
+    (PAGE, "django", partial(django_pages.show_pages, "pages/s")),
+    (PAGE, "django-cpu", partial(django_pages.show_pages, "the program's CPU, µs")),
+    (PAGE, "django-lan", partial(django_pages.show_pages, "pages/s")),
     (README, "rates", comparisons.show_headline),
     (PAGE, "rates", comparisons.show_rates),
     (PAGE, "costs", partial(table, "µs")),
