@@ -37,4 +37,6 @@ def make_cache():
     yield lambda location, **options: Cache(location, {"OPTIONS": options})
     for _, client in backend._clients:
         client.get_client().connection_pool.disconnect()
+        if client._local is not None:
+            client._local._close()
     backend._clients.clear()

@@ -47,6 +47,15 @@ def test_wrong_settings_are_refused(make_cache, location, options, text):
         make_cache(location, **options).clear()
 
 
+@pytest.mark.parametrize(
+    ("query", "options", "asks"),
+    [("", {}, True), ("?read_leases=no", {}, False), ("", {"read_leases": False}, False)],
+)
+def test_it_asks_for_read_leases_unless_told_not_to(make_cache, query, options, asks):
+    pool = make_cache(f"balsadb://db1/1{query}", **options)._cache.get_client().connection_pool
+    assert pool.make_connection()._conversation.driver.core.options.read_leases is asks
+
+
 def test_a_pool_of_redis_py_gets_failover(make_cache):
     cache = make_cache("balsadb://db1/1", pool_class="redis.BlockingConnectionPool", max_connections=3)
     pool = cache._cache.get_client().connection_pool

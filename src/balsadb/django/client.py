@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final
 
 from django.core.cache.backends.redis import RedisCacheClient
 
-from balsadb.django.options import choose_pool
+from balsadb.django.entries import drop_everywhere
+from balsadb.django.local import LocalCache
+from balsadb.django.options import choose_pool, read_size
+from balsadb.django.requests import request_began_at
 from balsadb.redis import ConnectionPool, Redis
 
 UNLIMITED: Final = 2**31
@@ -15,10 +20,11 @@ UNLIMITED: Final = 2**31
 
 
 class CacheClient(RedisCacheClient):
-    """Keeps one redis-py client, where Django makes one for each call."""
+    """Keeps one redis-py client, where Django makes one for each call, and perhaps a local cache."""
 
-    def __init__(self, servers: list[str], **options: Any) -> None:
+    def __init__(self, servers: list[str], local_cache: object = None, **options: Any) -> None:
         super().__init__(servers, **options)
+        self._local_bytes = read_size(local_cache)
         self._pool_class: Any = choose_pool(self._pool_class)
         if issubclass(self._pool_class, ConnectionPool):
             self._pool_options.setdefault("max_connections", UNLIMITED)
@@ -27,8 +33,11 @@ class CacheClient(RedisCacheClient):
     def _open(self) -> None:
         """Make all that a fork can't share. Even a pool's lock may be held by a thread of the parent."""
         pool = self._pool_class.from_url(self._servers[0], **self._pool_options)
+        pool.connection_kwargs.setdefault("read_leases", True)
         self._pools = {0: pool}
         self._redis = Redis(connection_pool=pool)
+        self._encode = pool.get_encoder().encode
+        self._local = LocalCache(pool, self._local_bytes) if self._local_bytes else None
         self._pid = os.getpid()
 
     def get_client(self, key: str | None = None, *, write: bool = False) -> Redis:
@@ -36,3 +45,78 @@ class CacheClient(RedisCacheClient):
         if self._pid != os.getpid():  # uWSGI forks without running the hooks of `os.register_at_fork`
             self._open()
         return self._redis
+
+    # ------------------------------------------------------------------ reads
+
+    def get(self, key: str, default: Any) -> Any:
+        """Return a key's value."""
+        client = self.get_client(key)
+        if self._local is None or (began_at := request_began_at()) is None:
+            value = client.get(key)
+        else:
+            name = self._encode(key)
+            found = self._local.read([name], began_at)
+            value = found[name] if found else client.get(key)
+        return default if value is None else self._serializer.loads(value)
+
+    def get_many(self, keys: Collection[str]) -> Any:
+        """Return the keys that exist, with their values."""
+        client = self.get_client()
+        if self._local is None or (began_at := request_began_at()) is None:
+            return super().get_many(keys)
+        names = {self._encode(key): key for key in keys}
+        found: dict[bytes, Any] = self._local.read(list(names), began_at)
+        if missing := [name for name in names if name not in found]:
+            found.update(zip(missing, client.mget(missing), strict=True))
+        loads = self._serializer.loads
+        return {key: loads(found[name]) for name, key in names.items() if found[name] is not None}
+
+    # ------------------------------------------------------------------ writes
+
+    @contextmanager
+    def _changing(self, keys: Collection[str] | None) -> Iterator[None]:
+        """Drop keys from the local caches after a write, also one that fails: it may have taken effect."""
+        try:
+            yield
+        finally:
+            drop_everywhere(None if keys is None else list(map(self._encode, keys)))
+
+    def add(self, key: str, value: Any, timeout: int | None) -> Any:
+        """Set a key unless it exists."""
+        with self._changing([key]):
+            return super().add(key, value, timeout)
+
+    def set(self, key: str, value: Any, timeout: int | None) -> None:
+        """Set a key."""
+        with self._changing([key]):
+            super().set(key, value, timeout)
+
+    def touch(self, key: str, timeout: int | None) -> Any:
+        """Change when a key expires."""
+        with self._changing([key]):
+            return super().touch(key, timeout)
+
+    def incr(self, key: str, delta: int) -> Any:
+        """Add to a number."""
+        with self._changing([key]):
+            return super().incr(key, delta)
+
+    def delete(self, key: str) -> Any:
+        """Delete a key."""
+        with self._changing([key]):
+            return super().delete(key)
+
+    def set_many(self, data: Mapping[str, Any], timeout: int | None) -> None:
+        """Set several keys."""
+        with self._changing(data):
+            super().set_many(data, timeout)
+
+    def delete_many(self, keys: Collection[str]) -> None:
+        """Delete several keys."""
+        with self._changing(keys):
+            super().delete_many(keys)
+
+    def clear(self) -> Any:
+        """Delete all keys of the database."""
+        with self._changing(None):
+            return super().clear()

@@ -60,6 +60,8 @@ class Conversation:
         self._owner = owner
         self._timeout = timeout
         self._supervisor: Callable[[float, bool], float] | None = None
+        self.on_invalidation: Callable[[bytes], None] | None = None
+        """Gets the messages of CLIENT TRACKING, which are otherwise skipped, as redis-py does."""
         self._reader = 0  # the thread that does the I/O; 0 if none does
         self._connecting = 0.0  # the part of the next call's timeout that `connect` has taken
         self._left_at = monotonic()  # when control last returned to the application
@@ -106,6 +108,11 @@ class Conversation:
         """Tell whether a reply is still to be read."""
         commands = self._commands
         return not self.is_listening and (bool(self._inbox) or commands.has_ended or not commands.is_idle)
+
+    @property
+    def is_tracking(self) -> bool:
+        """Tell whether CLIENT TRACKING is in effect. A call that gets no reply ends it."""
+        return self._commands.state.caches and not self._commands.has_ended
 
     def take_gap(self) -> bool:
         """Tell, once for each move, that a subscriber is back and may have missed messages."""
@@ -336,8 +343,10 @@ class Conversation:
         commands = self._commands
         commands.advance(now)
         for frame in commands.take_ready():
-            if self.is_listening or not frame.startswith(_INVALIDATION):  # redis-py skips those too
+            if self.is_listening or not frame.startswith(_INVALIDATION):
                 self._inbox.append(frame)
+            elif self.on_invalidation is not None:
+                self.on_invalidation(frame)
         wake_at = self._check_subscriber(now) if self.is_listening else commands.repeat_at
         supervisor = self._supervisor
         if supervisor is None or self._inbox:
