@@ -84,6 +84,13 @@ def redis_basic_client():
 """
 
 
+OF_DJANGO = (
+    *("-p", "django_plugin", "tests/cache/tests.py::RedisCacheTests"),
+    *(f"tests/sessions_tests/tests.py::{kind}SessionTests" for kind in ("Cache", "CacheDB")),
+)
+"""Django's tests of its Redis backend, and of sessions in it."""
+
+
 def _without(*patterns: str) -> tuple[str, ...]:
     return tuple(f"--ignore-glob=*/{pattern}" for pattern in patterns)
 
@@ -203,6 +210,10 @@ SUITES = (
         "5.7.0",
         REDIS_PY,
         ("t/integration/test_redis.py", "t/integration/test_redis_brpop_qos.py"),
+    ),
+    Suite("django", "django", "5.2.20", f"{REDIS_PY} msgspec", OF_DJANGO),
+    Suite(
+        "django-local-cache", "django", "5.2.20", f"{REDIS_PY} msgspec", (*OF_DJANGO, "--local-cache=16mb")
     ),
     Suite(
         "django-redis",
