@@ -13,6 +13,7 @@ import pytest
 
 from balsadb.kv.apply.reads import run_read
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.lua.memory.heap import Heap
 from balsadb.lua.runtime.limits import STEPS_MAX
 from balsadb.replica.applying.time_slices import TimeSlices
 from kv.conftest import Fed, plain
@@ -130,6 +131,45 @@ def test_cycles_are_freed_although_the_node_froze_them(name, slices):
         assert max(trace.size for trace in tracemalloc.take_snapshot().traces) < 50_000
     finally:
         tracemalloc.stop()
+
+
+@pytest.mark.parametrize("name", [*BODIES][:6])
+def test_cycles_that_have_outlived_a_slice_are_freed_while_the_script_runs(name):
+    text = f"{BIG} local n = 0 for i = 1, 80 do n = n + (function() {BODIES[name]} end)() end return n"
+    text = text.replace("5e3", "2e3").replace("5e4", "1e5")
+    fed = prepared()
+    tracemalloc.start()
+    try:
+        job = long_read(fed, [b"EVAL_RO", text.encode(), b"0"], tracemalloc.reset_peak)
+        while not job.replies:
+            gc.freeze()
+            job.slices.resume()
+        assert job.replies == [8e6]
+        assert tracemalloc.get_traced_memory()[1] < 2e6
+    finally:
+        tracemalloc.stop()
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "local n = 7 local function dead() n = n + 1 return dead end wait() dead = nil churn() return n",
+        "local n = 7 local function live() return n end; "
+        "(function() local function dead() return dead, n, live end wait() end)() churn() return live()",
+        "local function first(t) return t.t[1] end return first(ring(), churn())",
+        "return ({ring(), churn()})[1].t[1]",
+        "local _, t = xpcall(function() error(ring()) end, function(t) churn() return t end) return t.t[1]",
+        "local t = {ring(), ring()} table.sort(t, function() t[1], t[2] = nil churn() end) return 7",
+    ],
+)
+@pytest.mark.parametrize("census_is_blind", [False, True])
+def test_no_value_in_use_is_freed(body, census_is_blind, monkeypatch):
+    if census_is_blind:
+        collect = Heap.collect
+        monkeypatch.setattr(Heap, "collect", lambda heap, _: collect(heap, ()))
+    ring = "local function ring() local t = {7} t.t = t wait() return t end"
+    churn = "local function churn() for i = 1, 30 do big() end end"
+    assert long_read(prepared(), [b"EVAL_RO", f"{BIG} {ring} {churn} {body}".encode(), b"0"]).finish() == 7
 
 
 def test_a_long_read_reserves_its_memory_and_drops_its_garbage():

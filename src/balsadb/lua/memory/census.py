@@ -50,6 +50,8 @@ class Census:
     def __init__(self, run: Run, most: int) -> None:
         self.size = 0
         """The bytes found so far."""
+        self.seen: set[Value] = set()
+        """The tables, functions and other objects found so far."""
         self._run = run
         self._most = most
         self._building = 0
@@ -57,7 +59,6 @@ class Census:
         self._strings: dict[bytes, bytes] = {}
         self._copies: dict[int, tuple[bytes, bytes]] = {}
         """By address, long copies with their first string, so that each is compared only once."""
-        self._seen: set[Value] = set()
         self._seen_lists: set[int] = set()
         self._ahead: list[Value] = []
 
@@ -87,12 +88,12 @@ class Census:
         names = {
             value: number
             for value, number in self._run.paced(notes.names.items(), len(notes.names))
-            if value in self._seen or not _is_mortal(value)
+            if value in self.seen or not _is_mortal(value)
         }
         notes.forgotten += len(notes.names) - len(names)
         notes.names = names
         walks = self._run.paced(notes.traversals.items(), len(notes.traversals))
-        notes.traversals = {table: walk for table, walk in walks if table in self._seen}
+        notes.traversals = {table: walk for table, walk in walks if table in self.seen}
         self.size += ELEMENT_BYTES * len(names)
         self.size += sum(TABLE_BYTES + SLOT_BYTES * len(walk.keys) for walk in notes.traversals.values())
 
@@ -112,8 +113,8 @@ class Census:
             self.size += SLOT_BYTES * len(value)
             for item in self._run.paced(value, len(value)):
                 self._share(item)
-        elif kind in _VISITS and value not in self._seen:
-            self._seen.add(value)
+        elif kind in _VISITS and value not in self.seen:
+            self.seen.add(value)
             self._ahead.append(value)
         return value
 

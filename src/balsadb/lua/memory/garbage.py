@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+from collections.abc import Container
 from typing import Final
 
 from balsadb.lua.memory.heap import Heap
@@ -58,11 +59,10 @@ class Collector:
         if self._heap is not None:
             self._heap.allocating(size)
 
-    def during_script(self, held: int) -> None:
-        """Collect the garbage of a running script that holds `held` bytes."""
+    def during_script(self, held: int, reachable: Container[object]) -> None:
+        """Collect the garbage of a running script, whose `reachable` values take `held` bytes."""
         if self._heap is not None:
-            self._heap.end_slice()
-            self._heap.begin_slice()
+            self._heap.collect(reachable)
             return
         if self._promoted > _OLD_GARBAGE_BYTES:
             gc.collect()

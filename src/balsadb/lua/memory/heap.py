@@ -2,20 +2,21 @@
 
 While such a script is suspended, the node collects garbage and freezes live objects as usual, so Python would
 never free the script's reference cycles. The heap therefore lists the values that outlive a time slice, and
-empties them when the script has ended. It finds them in the collector's youngest generation, which costs
-other scripts nothing. So no other thread may run Lua code during a time slice, which `TimeSlices` ensures.
+empties them when a census shows that they are garbage, or when the script has ended. It finds them in the
+collector's youngest generation, which costs other scripts nothing. So no other thread may run Lua code during
+a time slice, which `TimeSlices` ensures.
 """
 
 from __future__ import annotations
 
 import gc
 from collections import deque
-from collections.abc import Callable
-from types import FunctionType
+from collections.abc import Callable, Container
+from types import CellType, FunctionType
 from typing import Final
 from weakref import ref
 
-from balsadb.lua.runtime.failure import GENERATED
+from balsadb.lua.memory.cycles import Candidates, is_generated, is_loaded_chunk
 from balsadb.lua.runtime.limits import TABLE_BYTES
 from balsadb.lua.runtime.values import GlobalTable, Table, TableWithMetatable, Value
 from balsadb.lua.stdlib.coroutines import Coroutine
@@ -49,7 +50,7 @@ class Heap:
         young = [
             ref(one)
             for one in gc.get_objects(0)
-            if (type(one) in _CONTAINERS or _is_generated(one)) and id(one) not in self._foreign
+            if (type(one) in _CONTAINERS or is_generated(one)) and id(one) not in self._foreign
         ]
         self._foreign = {}
         gc.collect(0)
@@ -59,9 +60,32 @@ class Heap:
         """Note an allocation, and from time to time free the values that only the heap still holds."""
         self._until_sweep -= size
         if self._until_sweep < 0:
-            self._replace_all(ref)
-            self._replace_all(_strong)
-            self._until_sweep = _SWEEP_BYTES + 2 * TABLE_BYTES * len(self._values)
+            self._sweep()
+
+    def collect(self, reachable: Container[Value]) -> None:
+        """Free all garbage, given the values that a census has found."""
+        self.end_slice()
+        self.begin_slice()
+        self._sweep()
+        self._break_cycles(reachable)
+        self._sweep()
+
+    def _break_cycles(self, reachable: Container[Value]) -> None:
+        candidates = Candidates(self._worked)
+
+        def examine(value: Value) -> Value:
+            if value not in reachable:
+                candidates.add(value, held=1)
+            return value
+
+        self._replace_all(examine)
+        for garbage in candidates.garbage():
+            _cut(garbage)
+
+    def _sweep(self) -> None:
+        self._replace_all(ref)
+        self._replace_all(_strong)
+        self._until_sweep = _SWEEP_BYTES + 2 * TABLE_BYTES * len(self._values)
 
     def _replace_all(self, replace: Callable[[Value], Value]) -> None:
         values = self._values
@@ -97,22 +121,23 @@ def _strong(value: Value) -> Value:
     return value() if type(value) is ref else value
 
 
-def _is_generated(value: object) -> bool:
-    return type(value) is FunctionType and value.__code__.co_filename == GENERATED
-
-
 def _empty(value: Value) -> None:
-    """Drop a value's references to other values."""
+    """Drop the references of a value of a script that has ended."""
+    if type(value) is FunctionType:
+        for cell in value.__closure__ or ():
+            _cut(cell)
+    _cut(value)
+
+
+def _cut(value: Value) -> None:
+    """Drop an object's own references. A function's cells are not its own: others may share them."""
     if isinstance(value, Table):
         value.clear()
         if type(value) is TableWithMetatable:
             del value.metatable
     elif type(value) is Coroutine:
         value.generator = None
-    elif type(value) is FunctionType:
-        for cell in value.__closure__ or ():
-            cell.cell_contents = None
-        names = value.__globals__
-        name = value.__name__
-        if names.get(name) is value:  # the run has loaded this chunk for itself
-            del names[name]
+    elif type(value) is CellType:
+        value.cell_contents = None
+    elif is_loaded_chunk(value):
+        del value.__globals__[value.__name__]
