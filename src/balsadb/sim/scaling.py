@@ -7,7 +7,7 @@ import random
 from msgspec import structs
 
 from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import MapReply, Pairs, Reply, SetReply, Streamed
+from balsadb.kv.protocol.reply import ByProtocol, MapReply, Pairs, Reply, SetReply, Streamed
 from balsadb.replica.limits import ReplicaOptions
 
 
@@ -50,6 +50,12 @@ def scale_options(options: ReplicaOptions, rng: random.Random, is_bulk: bool) ->
 
 def collected(reply: Reply) -> Reply:
     """Return a reply as its client receives it, by reading all chunks of a streamed one."""
+    if isinstance(reply, ByProtocol):
+        return ByProtocol(collected(reply.resp2), collected(reply.resp3))
+    if isinstance(reply, MapReply):
+        return MapReply([(key, collected(value)) for key, value in reply.pairs])
+    if isinstance(reply, list):
+        return [collected(item) for item in reply]
     if not isinstance(reply, Streamed):
         return reply
     whole, chunks = reply.shape, list(reply.chunks)

@@ -16,6 +16,7 @@ from balsadb.kv.search import expansion, matching, vector_format
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.vectors import preparation
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.resp.encode import encode_pieces, encode_reply
 from kv.conftest import Fed, plain, words
 
 COUNT = 640
@@ -232,3 +233,30 @@ def test_a_search_without_numpy_runs_in_steps_and_reserves_its_memory(monkeypatc
     assert fed.read("FT.SEARCH i a*,end SLOP 0 INORDER NOCONTENT") == [1, b"k"]
     assert len(steps) > 200
     assert meter.reserved - before > 8 * 20_000
+
+
+@pytest.mark.parametrize("resp3", [False, True])
+@pytest.mark.parametrize("more", ["", "SORTBY 2 @n DESC", "WITHCURSOR COUNT 9999"])
+def test_a_streamed_aggregation_equals_a_whole_one(fed, more, resp3):
+    command = words(f"FT.AGGREGATE i * LOAD * {more}")
+    streamed = fed.machine.open_view().read(command, 1)
+    assert b"".join(encode_pieces(streamed, resp3)) == encode_reply(fed.machine.read(command), resp3)
+
+
+@pytest.mark.parametrize(
+    ("more", "size", "streamed_bytes"),
+    [("", 20_000, 0), ("", 20_000, 1), ("", 1, 1), ("WITHCURSOR COUNT 1", 20_000, 0)],
+)
+def test_an_aggregation_holds_its_result_once(fed, more, size, streamed_bytes):
+    command = words("FT.AGGREGATE i * " + "APPLY 1 AS a APPLY 2 AS b " * 2)
+    command += [b"APPLY", b"'%b'" % (b"x" * size), b"AS", b"text", *words(more)]
+    view = fed.machine.open_view()
+    view.read(command)  # loads the pages
+    tracemalloc.start()
+    try:
+        sent = sum(map(len, encode_pieces(view.read(command, streamed_bytes), False)))
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert sent > size
+    assert peak < 1.2 * COUNT * size + 250_000

@@ -141,7 +141,7 @@ READS[EXEC_READ] = _read_wrapped_transaction, 2, ANY_COUNT
 
 def run_read_transaction(space: Keyspace, commands: Sequence[list[bytes]]) -> Reply:
     """Run a transaction that changes nothing."""
-    space.streamed_bytes = 0  # a streamed reply can't be nested
+    space.streamed_bytes = 0  # a streamed range closes the view
     return space.state.search_cache.run_repeatably(space, partial(_run_commands, space, commands))
 
 

@@ -129,7 +129,7 @@ class Verbatim(msgspec.Struct, frozen=True, gc=False):
 
 
 class Streamed(msgspec.Struct):
-    """A long reply that is read from a read view while it is being sent (rule R6). Never nested or stored."""
+    """A long aggregate that is made while it is being sent (rule R6). Never stored, nor given to a script."""
 
     shape: list[Reply] | SetReply | MapReply | Pairs
     """An empty reply of the type that the whole reply has."""

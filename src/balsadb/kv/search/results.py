@@ -269,7 +269,7 @@ class Search:
                     yield name, text
 
 
-def resp3_reply(total: int, results: list[Reply]) -> Reply:
+def resp3_reply(total: int, results: Reply) -> Reply:
     """Return the reply of a search or aggregation in RESP3."""
     return named_fields(
         attributes=[], format=Status(b"STRING"), results=results, total_results=total, warning=[]

@@ -6,21 +6,16 @@ returns the same page again and skips none.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import Final
 
-import msgspec
-
-from balsadb.kv.documents.scratch import Scratch
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.reply import OK, ByProtocol, ErrorReply, MapReply, Reply
-from balsadb.kv.search.aggregation.values import MEMORY_BYTES_MAX, Values, shown
+from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
+from balsadb.kv.search.aggregation.packed_rows import page_of
+from balsadb.kv.search.aggregation.values import MEMORY_BYTES_MAX
 from balsadb.kv.search.arguments import search_error
-from balsadb.kv.search.results import PAIR_BYTES, RESULT_BYTES, named_fields, resp3_reply
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import total_length
 
 COUNT: Final = 1_000
@@ -52,36 +47,6 @@ class _Cursor:
     start: int = 0
     end: int = 0
     """The number of the page that was read last, and its places in `rows`."""
-
-
-def pack_row(row: Values, meter: WorkMeter) -> bytes:
-    """Return a row in the compact form in which a result holds it."""
-    return msgspec.msgpack.encode(
-        [word for name, value in row.items() for word in (name, shown(value, meter))]
-    )
-
-
-def page_of(space: Keyspace, total: int, rows: Iterable[bytes]) -> Reply:
-    """Return the reply with some packed rows."""
-    flat: list[Reply] = [total]
-    results: list[Reply] = []
-    with Scratch(space.meter) as scratch:
-        scratch.track(flat)
-        scratch.track(results)
-        for row in rows:
-            space.meter.reserve(RESULT_BYTES + len(row))
-            words = msgspec.msgpack.decode(row)
-            space.meter.reserve(PAIR_BYTES * len(words) // 2)
-            space.meter.add(2 + len(words) // 8 + len(row) // 1_024)
-            flat.append(words)
-            pairs = MapReply(list(zip(words[::2], words[1::2], strict=True)))
-            results.append(named_fields(extra_attributes=pairs, values=[]))
-        scratch.keep_all()
-    return ByProtocol(flat, resp3_reply(total, results))
-
-
-def _between(rows: list[bytes], start: int, end: int) -> Iterator[bytes]:
-    return map(rows.__getitem__, range(start, min(end, len(rows))))
 
 
 def _owner(space: Keyspace, index: int) -> tuple[object, ...]:
@@ -122,9 +87,11 @@ def open_cursor(
     space: Keyspace, index: int, total: int, rows: list[bytes], count: int, idle_ms: int
 ) -> Reply:
     """Return the first page of a result, and keep the others."""
-    first, digest, size = page_of(space, total, _between(rows, 0, count)), blake2b(digest_size=5), 0
     if len(rows) <= count:
-        return [first, 0]
+        return [page_of(space, total, rows), 0]
+    first = page_of(space, total, rows[:count])
+    digest = blake2b(digest_size=5)
+    size = 0
     for row in rows:
         space.meter.add(1 + len(row) // 4_096)
         digest.update(row)
@@ -159,7 +126,7 @@ def read_cursor(space: Keyspace, index: int, number: int, count: int) -> Reply:
     cursor = _find(space, index, number)
     start = cursor.start if number % _PAGES == cursor.page else cursor.end
     end = start + (count or cursor.count)
-    page = page_of(space, cursor.total, _between(cursor.rows, start, end))
+    page = page_of(space, cursor.total, cursor.rows[start:end])
     deadline_ms = 0 if space.state.is_view else space.now_ms + cursor.idle_ms
     is_done = end >= len(cursor.rows)
     moved = replace(

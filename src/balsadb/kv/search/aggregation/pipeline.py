@@ -7,8 +7,9 @@ from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from balsadb.kv.protocol.reply import Reply
-from balsadb.kv.search.aggregation.cursors import COUNT, IDLE_MS_MAX, open_cursor, pack_row, page_of
+from balsadb.kv.search.aggregation.cursors import COUNT, IDLE_MS_MAX, open_cursor
 from balsadb.kv.search.aggregation.expressions import Expression, parse_expression
+from balsadb.kv.search.aggregation.packed_rows import pack_row, page_of
 from balsadb.kv.search.aggregation.reducers import Maker, parse_reducer
 from balsadb.kv.search.aggregation.steps import Rows, Steps
 from balsadb.kv.search.aggregation.values import Values, loaded, size_of
@@ -23,7 +24,6 @@ from balsadb.kv.search.scanner import Scanner
 from balsadb.kv.search.schema import NUMERIC
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH
-from balsadb.kv.types.long_lists import release
 
 STEPS_MAX: Final = 64
 _KEY: Final = b"__key"
@@ -207,9 +207,7 @@ class Aggregation:
         total = len(packed) if self._steps.total is None else self._steps.total
         if self._cursor is not None:
             return open_cursor(space, self._index.id, total, packed, *self._cursor)
-        page = page_of(space, total, packed)
-        release(space.meter, packed)
-        return page
+        return page_of(space, total, packed)
 
     def _packed(self, row: Values) -> bytes:
         self._steps.memory.check(size_of(row.values()))
