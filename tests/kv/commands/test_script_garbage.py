@@ -10,7 +10,7 @@ import pytest
 
 from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
 from balsadb.lua import Script
-from balsadb.lua.memory import limit
+from balsadb.lua.memory import garbage, limit
 from balsadb.lua.memory.census import Census
 from balsadb.lua.runtime.holders import holding
 from balsadb.lua.runtime.run import Run
@@ -249,3 +249,16 @@ def test_loaded_chunks_keep_no_long_names(name):
         f"for i = 1, 100 do t[i] = loadstring('return 1', {name}) end return #t"
     )
     assert (reply, peak < 4 * LIMIT) == (100, True)
+
+
+def test_garbage_that_was_small_when_it_was_counted_is_freed(monkeypatch):
+    monkeypatch.setattr(garbage, "_OLD_GARBAGE_BYTES", LIMIT // 4)
+    # Each table is still empty at a count, and is filled afterwards.
+    churn = "for n = 1, 60 do local s = page .. n end"
+    fill = "for n = 1, 140 do t[n] = page .. n end"
+    body = f"local t = {{}} t.t = t {churn} {fill}"
+    reply, peak = peak_of(
+        f"local page = ('x'):rep(5e3) for i = 1, 9 do (function() {body} end)() end return 1"
+    )
+    assert reply == 1
+    assert peak < 1.5 * LIMIT

@@ -17,7 +17,9 @@ class Collector:
 
     def __init__(self) -> None:
         self._promoted = 0
-        """At most this many bytes of Lua values are in the old generations."""
+        """At most this many bytes of Lua values are in the old generations, or held by those."""
+        self._allocated = 0
+        """What the running script had allocated at its last collection."""
         self._generation = 0
         """1 if a long read's collections have moved a suspended script's values to that generation."""
         self._heap: Heap | None = None
@@ -59,11 +61,17 @@ class Collector:
         if self._heap is not None:
             self._heap.allocating(size)
 
-    def during_script(self, held: int, reachable: Container[object]) -> None:
-        """Collect the garbage of a running script, whose `reachable` values take `held` bytes."""
+    def during_script(self, held: int, allocated: int, reachable: Container[object]) -> None:
+        """Collect the garbage of a running script, whose `reachable` values take `held` bytes.
+
+        `allocated` is all that it has allocated so far.
+        """
         if self._heap is not None:
             self._heap.collect(reachable)
             return
+        if self._promoted:  # whatever is new may have been put into an old table
+            self._promoted += max(0, allocated - self._allocated)
+        self._allocated = allocated
         if self._promoted > _OLD_GARBAGE_BYTES:
             gc.collect()
             self._promoted = 0

@@ -8,7 +8,6 @@ from typing import Final
 from balsadb.lua.memory.census import Census
 from balsadb.lua.memory.garbage import COLLECTOR
 from balsadb.lua.runtime.run import Run
-from balsadb.lua.runtime.values import Value
 
 _PAUSE_SHARE: Final = 4
 """A script may allocate at least 1/_PAUSE_SHARE of its limit between two counts. So their time is linear in
@@ -22,18 +21,18 @@ def check_held(run: Run, size: int) -> bool:
     """
     most = run.memory_max
     writes = run.host.pending_bytes()
-    values, reachable = _count(run, size, most - writes)
+    census = Census(run, most - writes)
+    values = _count(census, size, most - writes)
     if writes + values > most:
         return False
-    COLLECTOR.during_script(values, reachable)
+    COLLECTOR.during_script(values, run.allocated, census.seen)
     run.allowed = run.allocated + max(most - writes - values, most // _PAUSE_SHARE)
     return True
 
 
-def _count(run: Run, size: int, most: int) -> tuple[int, set[Value]]:
-    """Return the bytes of a script's values, or any number above `most` if more, and the objects found."""
-    census = Census(run, most)
+def _count(census: Census, size: int, most: int) -> int:
+    """Return the bytes of a script's values, or any number above `most` if they take more."""
     census.count(sys._getframe(), size)
     if census.size <= most:
         census.forget_unreachable()
-    return census.size, census.seen
+    return census.size
