@@ -102,7 +102,7 @@ class Node:
         """Run a command, given as words and further arguments."""
         return self.client.ask(*text.split(), *more)
 
-    def send_from_many(self, stack: ExitStack, data: Iterable[bytes]) -> None:
+    def send_from_many(self, stack: ExitStack, data: Iterable[bytes], pause: float = 0) -> None:
         """Send each piece over a new connection, which reads nothing. The node may close or pause it."""
         address = split_address(self._process.client_address)
         for piece in data:
@@ -110,6 +110,7 @@ class Node:
             connection.settimeout(0.05)
             with suppress(ConnectionError, TimeoutError):
                 connection.sendall(piece)
+            time.sleep(pause)
         time.sleep(2)
 
 
@@ -276,8 +277,14 @@ def buffers(rows: list[list[str]]) -> None:
         node.write(_values(600, MIB), 4)
         gets = [pack_command("GET", f"key:{n}") for n in range(600)]
         node.restart()
-        with node.row("client buffers: unread replies", 128 + 2 * 10):
-            node.send_from_many(stack, (b"".join(gets[n : n + 10]) for n in range(0, 600, 10)))
+        pipelines = [b"".join(gets[n : n + 10]) for n in range(0, 600, 10)]
+        unread_mib = 128 + 2 * 10
+        with node.row("client buffers: unread replies", unread_mib):
+            node.send_from_many(stack, pipelines, 0.2)
+        stack.close()
+        node.restart()
+        with node.row("the same at once, as long reads", unread_mib + 128 + 2 * len(pipelines)):
+            node.send_from_many(stack, pipelines)
         stack.close()
         node.restart()
         with node.row("replies to one pipeline", READS_BYTES_MAX / MIB):
