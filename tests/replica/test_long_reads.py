@@ -11,8 +11,8 @@ from balsadb.kv.protocol.errors import TOO_MUCH, ViewClosed
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, Streamed
 from balsadb.replica.reads import parked_read, runner
-from balsadb.replica.reads.job import SLICE_UNITS
-from balsadb.replica.reads.job_queue import HALF_CLOSED_ALONE_MS, HALF_CLOSED_MS
+from balsadb.replica.reads.read_costs import LONG_SECONDS
+from balsadb.replica.reads.scheduler import HALF_CLOSED_ALONE_MS, HALF_CLOSED_MS, STARTED_MAX
 from balsadb.replica.requests.refusals import (
     CLIENT_LEFT,
     NOT_APPLIED,
@@ -84,7 +84,7 @@ def test_a_long_read_does_little_work_in_a_turn_even_if_there_is_time():
     rig = filled()
     long = rig.look("KEYS [0-9]*")
     rig.step()
-    for _ in range(len(ITEMS) // SLICE_UNITS - 1):
+    for _ in range(len(ITEMS) // 600 - 1):
         rig.step()
     assert long.replies is None
     rig.settle()
@@ -152,13 +152,31 @@ def test_the_view_has_the_selected_database_and_the_live_state_does_not_keep_it(
     assert received(long) == [ITEMS]
 
 
-def test_a_read_that_finds_the_queue_full_is_refused_and_short_ones_are_served():
+def test_a_burst_of_long_reads_waits_and_few_of_them_hold_a_view():
+    rig = SizesRig(long_read_units=100, long_reads_max=2)
+    rig.do([b"RPUSH", b"list", *ITEMS[:120]])
+    reads = [rig.look("SORT_RO list") for _ in range(STARTED_MAX + 20)]
+    while any(one.replies is None for one in reads):
+        rig.step()
+        assert len(rig.machine.store.views) <= STARTED_MAX
+    assert all(one.replies == [ITEMS[:120]] for one in reads)
+
+
+def test_a_full_queue_refuses_long_reads_once_memory_is_short():
     rig = filled(long_reads_max=2)
+    budget = rig.machine.state.budget
+    budget.measure = lambda: budget.shared_bytes + 1
     reads = [rig.look("SORT_RO list") for _ in range(3)]
     short = rig.look("LLEN list")
     rig.turn()
     assert [one.replies for one in [*reads, short]] == [[ITEMS], [ITEMS], [QUEUE_FULL], [3_000]]
-    assert rig.replica.long_reads.counts().refused == 1
+
+
+def test_too_many_long_reads_between_writes_are_refused():
+    rig = filled(long_reads_max=2)
+    replies = rig.do(*["SET a b"] * 3, reads=[(place, "SORT_RO list") for place in range(3)])
+    assert replies == [ITEMS, OK, ITEMS, OK, QUEUE_FULL, OK]
+    assert rig.replica.long_reads.queue.counts().refused == 1
 
 
 def test_a_shorter_read_overtakes_longer_ones_and_a_pipeline_has_one_place_in_the_queue():
@@ -233,7 +251,7 @@ def test_a_read_stops_when_its_connection_is_closed():
     long.order.is_closed = True
     pass_time(rig, 10)
     assert long.replies == [CLIENT_LEFT] * 2
-    assert (rig.replica.long_reads.counts().abandoned, rig.machine.store.views) == (1, [])
+    assert (rig.replica.long_reads.queue.counts().abandoned, rig.machine.store.views) == (1, [])
 
 
 @pytest.mark.parametrize(("others", "allowed_ms"), [(0, HALF_CLOSED_ALONE_MS), (1, HALF_CLOSED_MS)])
@@ -267,30 +285,61 @@ def test_light_readers_do_not_wait_for_the_first_attempts_of_heavy_ones():
 def test_scans_that_stall_hold_up_no_other_command_and_end_with_their_clients():
     rig = filled()
     share = rig.replica.long_reads.share
-    share.contend(0.0)
-    share.served(0.0)
+    share.contend()
+    share.serve()
     share.stepped(b"SCAN", -0.1, 0.0)
     gone, awaited, other = rig.look("SCAN 0"), rig.look("SCAN 0"), rig.look("SORT_RO list")
     rig.turn()
     assert (gone.replies, awaited.replies, other.replies) == (None, None, [ITEMS])
-    assert rig.replica.long_reads.orders() == [gone.order, awaited.order]
+    assert rig.replica.long_reads.queue.orders() == [gone.order, awaited.order]
     gone.order.is_closed = True
     rig.replica.slices.seconds = lambda: 1.0
     rig.turn()
     assert (gone.replies, awaited.replies[0][1]) == ([CLIENT_LEFT], ITEMS[:10])
 
 
-@pytest.mark.parametrize("rival", [None, "LLEN list", "SCAN 0"])
-def test_a_read_of_some_milliseconds_starts_again_only_for_another_client(rival):
+def test_reads_of_some_milliseconds_run_once_beside_other_clients():
     rig = filled()
-    rig.replica.long_reads.share.contend(0.0)
-    rig.replica.slices.seconds = count(0.0, 0.002).__next__
-    read = rig.look("LRANGE list 0 599")
-    if rival:
-        rig.look(rival)
+    rig.replica.long_reads.share.contend()
+    rig.replica.slices.seconds = count(0.0, 0.001).__next__
+    reads = [rig.look("LRANGE list 0 599") for _ in range(8)]
+    rig.look("LLEN list")
     rig.turn()
-    assert read.replies == [ITEMS[:600]]
-    assert (read.progress is not None) == bool(rival)
+    assert [(one.replies, one.progress) for one in reads] == [([ITEMS[:600]], None)] * 8
+
+
+def test_a_read_with_little_work_is_long_if_it_takes_long():
+    rig = SizesRig()
+    rig.do([b"RPUSH", b"list", *ITEMS[:500]])
+    rig.replica.slices.seconds = count(0.0, LONG_SECONDS).__next__
+    assert rig.do("SORT_RO list", kind=RequestKind.READ) == [ITEMS[:500]]
+    assert rig.replica.long_reads.queue.counts().finished == 1
+
+
+@pytest.mark.parametrize("sizes", [[1_500], [1_500, 300], [1_500, 3]])
+def test_little_work_is_lost_however_long_and_short_reads_alternate(sizes):
+    rig = filled()
+    meter = rig.machine.meter
+    lost = 0
+    for size in sizes * 10:
+        rig.replica.long_reads.share.contend()
+        before = meter.units - meter.left
+        read = rig.look([b"EXISTS", *ITEMS[:size]])
+        rig.turn()
+        assert read.replies == [size]
+        assert size > 3 or read.progress is None
+        lost += 0 if read.progress is None else meter.units - meter.left - before
+    assert lost < 10 * sum(sizes) / 6
+
+
+def test_a_command_returns_to_the_live_state_once_its_reads_are_short_again():
+    rig = filled()
+    reads = [rig.look([b"EXISTS", *ITEMS[:size]]) for size in [1_500, *[200] * 30]]
+    rig.turn()
+    last = rig.look([b"EXISTS", *ITEMS[:200]])
+    rig.turn()
+    assert reads[1].progress is not None
+    assert (last.replies, last.progress) == ([200], None)
 
 
 def test_a_cheap_read_overtakes_the_scans_of_other_clients():

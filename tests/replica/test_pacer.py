@@ -6,7 +6,7 @@ from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
 from balsadb.kv.state.faults import EXPIRY_PAUSE_MS
 from balsadb.replica.messages import ApplyReport
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
-from balsadb.replica.writes.pacer import BUSY_TICKS
+from balsadb.replica.share import RECENT_TICKS
 from kv.conftest import plain
 from replica.rig import Rig
 from replica.test_eviction import Leader
@@ -39,7 +39,7 @@ def test_a_reader_leaves_a_build_the_work_of_one_step_a_tick():
 
 def test_a_build_does_not_pause_for_a_client_that_only_waits_for_it():
     rig = building()
-    for _ in range(BUSY_TICKS + 1):
+    for _ in range(RECENT_TICKS + 1):
         rig.tick()
         rig.do("FT.INFO i")
     assert indexed(rig) == 60
@@ -60,7 +60,7 @@ def test_a_follower_reports_its_clients():
     rig = Rig(2, (1, 2, 3))
     rig.replica.levels[1] = NEWEST
     rig.replica.submit(Request(ConnectionOrder(), RequestKind.STALE_READ, [[b"GET", b"k"]], [], 1, 1))
-    for _ in range(3 * BUSY_TICKS):
+    for _ in range(3 * RECENT_TICKS):
         rig.follow()
         rig.tick()
     said = [one.is_idle for one in rig.sent if isinstance(one, ApplyReport)]
@@ -83,7 +83,7 @@ def test_a_job_rests_after_a_verdict_has_skipped_its_step():
     rig.tick(10)
     assert indexed(rig) == before
     rig.pass_time(EXPIRY_PAUSE_MS)
-    rig.tick(BUSY_TICKS)
+    rig.tick(RECENT_TICKS)
     assert indexed(rig) == 10
 
 

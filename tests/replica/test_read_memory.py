@@ -37,7 +37,7 @@ def test_only_the_oldest_read_grows_large():
     first, second = node.look([*READ, *KEYS * 9]), node.look(READ)
     for _ in range(20):
         node.step()
-    counts = node.replica.long_reads.counts()
+    counts = node.replica.long_reads.queue.counts()
     assert (counts.running, counts.waiting, first.replies, second.replies) == (1, 1, None, None)
     node.turn()
     assert second.replies == [[VALUE] * len(KEYS)]
@@ -83,7 +83,7 @@ def test_a_read_that_can_not_fit_gets_an_error_that_names_the_setting_and_the_ne
     node.tick(30)
     assert b"memory-bytes" in large.replies[0].text
     assert small.replies == [[VALUE] * 149]
-    assert (node.replica.long_reads.counts().out_of_memory, node.machine.store.views) == (1, [])
+    assert (node.replica.long_reads.queue.counts().out_of_memory, node.machine.store.views) == (1, [])
 
 
 def test_a_read_waits_for_unread_replies_for_a_bounded_time():

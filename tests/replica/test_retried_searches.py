@@ -26,4 +26,4 @@ def test_retries_do_not_start_the_clusters_or_stems_again(query, monkeypatch):
         rig.replica.tick(rig.now_ms, rig.wall_ms)
     assert search.replies not in (None, [CLIENT_LEFT])
     assert not search.order.is_closed
-    assert rig.replica.long_reads.counts().abandoned > 0
+    assert rig.replica.long_reads.queue.counts().abandoned > 0

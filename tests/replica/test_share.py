@@ -2,7 +2,7 @@
 
 import pytest
 
-from balsadb.replica.reads.share import Share
+from balsadb.replica.share import Share
 
 
 @pytest.mark.parametrize(
@@ -16,7 +16,7 @@ def test_the_share_of_heavy_reads(step_ms, others_every_ms, expected):
         serves = others_every_ms is not None and now - served >= others_every_ms
         served = now if serves else served
         if serves:
-            share.served(now / 1000)
+            share.serve()
         if share.must_rest(now / 1000, serves) or share.held_back(now / 1000):
             now += 0.1
         else:

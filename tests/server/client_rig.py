@@ -9,8 +9,8 @@ from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.kv.state.ownership import UNSPLIT
 from balsadb.raft.types import Configuration
-from balsadb.replica.reads.share import Share
 from balsadb.replica.requests.request import Request
+from balsadb.replica.share import Share
 from balsadb.server.clients.context.settings import Settings
 from balsadb.server.clients.net.connection import ClientConnection
 from balsadb.server.clients.net.heartbeats import HEARTBEAT_MS
@@ -83,7 +83,7 @@ class Rig:
         self.replica.view, self.replica.boot = SimpleNamespace(id=1, settings=DEFAULT_SETTINGS), 1
         self.replica.track = self.replica.listen = bool
         self.replica.time_commands = lambda stopwatch: None
-        self.replica.long_reads = SimpleNamespace(orders=list, share=Share())
+        self.replica.long_reads = SimpleNamespace(queue=SimpleNamespace(orders=list), share=Share())
         self.replica.rest = SimpleNamespace(is_on=False)
         self.wakes = 0
         self.settings = Settings()

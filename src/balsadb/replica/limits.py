@@ -50,9 +50,10 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     """Limit on the bytes of unanswered requests above `large_bytes`. Such requests don't count towards
     `queued_bytes_max`."""
     long_read_units: int = 4_096
-    """A read that takes more work than this (`WorkMeter`) runs again on a read view (rule R6)."""
+    """A read that takes more work than this (`WorkMeter`) runs again on a read view (rule R6). A job does
+    at most this much in a turn."""
     long_reads_max: int = 1_024
-    """Limit on the long reads that run or wait. Beyond it, they get -TRYAGAIN."""
+    """With this many long reads, further ones get -TRYAGAIN if memory is short or they lie between writes."""
     small_read_bytes: int = 2 * 1024 * 1024
     later_reads_bytes_max: int = 128 * 1024 * 1024
     """The memory of the long reads behind the oldest, not counting the small ones, above which they wait

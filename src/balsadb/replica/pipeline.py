@@ -157,7 +157,7 @@ class Pipeline:
         if self._status.is_busy:
             self._resume()
         self._run_rounds(self._pending(), effects, disk_idle)
-        if self._long_reads.jobs or self._long_reads.share.is_contended:
+        if self._long_reads.share.is_contended or self._long_reads.jobs or self._long_reads.queue.waiting:
             self._advance_long_reads(effects)
         if acknowledges:
             self._applying.waits = False

@@ -109,7 +109,7 @@ class Replica:
             queues.proposals,
             membership,
             queues.levels,
-            Pacer(node, machine, requests, queues.proposals, reports, turn.slices),
+            Pacer(node, machine, requests, queues.proposals, reports, turn),
             fresh_cluster_id,
             options,
         )

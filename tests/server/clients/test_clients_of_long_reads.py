@@ -51,7 +51,7 @@ class Scene:
         return [b"done"]
 
     async def until_reads(self, count):
-        while len(self.node.replica.long_reads.orders()) != count:  # noqa: ASYNC110
+        while len(self.node.replica.long_reads.queue.orders()) != count:  # noqa: ASYNC110
             await asyncio.sleep(0.005)
 
     @contextlib.asynccontextmanager
@@ -103,7 +103,7 @@ async def test_a_half_closed_read_gives_way_to_another(scene, data, through_prox
         replies = await reader.read()
         assert replies.startswith(b"-TRYAGAIN the client has closed")
         assert replies.endswith(b"+PONG\r\n")
-        assert scene.node.replica.long_reads.counts().abandoned == 1
+        assert scene.node.replica.long_reads.queue.counts().abandoned == 1
 
 
 @pytest.mark.parametrize("through_proxy", [False, True])
@@ -155,7 +155,7 @@ async def test_a_read_stops_when_its_blocking_call_times_out(scene, is_clerk):
     else:
         client = balsadb.redis.Redis(*parse_address(scene.address), socket_timeout=1)
     with client:
-        while not (scene.node.replica.long_reads.counts().abandoned):  # a busy machine may send nothing
+        while not (scene.node.replica.long_reads.queue.counts().abandoned):  # a busy machine may send nothing
             with pytest.raises(NotApplied):
                 await asyncio.to_thread(client.hvals, "h")
             await scene.until_reads(0)

@@ -63,7 +63,7 @@ def test_a_client_that_had_to_wait_is_read_again_although_the_node_was_overloade
 
 
 def test_reads_with_many_arguments_leave_room_for_other_requests(server):
-    server.replica.long_reads.share.contend(0.0)
+    server.replica.long_reads.share.contend()
     server.replica.requests.held_bytes = HEAVY_HELD_BYTES_HIGH + 1
     for name, count in (b"EXISTS", 20_000), (b"UNLINK", 20_000), (b"EXISTS", 1):
         connection, _ = server.connect()
@@ -80,7 +80,7 @@ def test_reads_with_many_arguments_leave_room_for_other_requests(server):
 
 
 def test_reads_with_many_arguments_are_finished_one_after_another_when_memory_is_tight(server):
-    server.replica.long_reads.share.contend(0.0)
+    server.replica.long_reads.share.contend()
     server.registry.buffers.total_bytes = BUFFERED_BYTES_MAX - 8 * 2**20
     for _ in range(20):
         connection, _ = server.connect()

@@ -66,7 +66,7 @@ def test_the_existence_filter_counts_as_far_as_it_is_filled(tmp_path):
 def test_long_reads_are_counted_and_their_estimate_is_bounded_by_the_process(tmp_path, monkeypatch):
     async def run():
         async with lone_node(tmp_path / "data") as node, connect(node) as client:
-            reads = node.replica.long_reads
+            reads = node.replica.long_reads.queue
             counts = msgspec.structs.replace(reads.counts(), reserved_bytes=BUDGET, **COUNTS)
             monkeypatch.setattr(type(reads), "counts", lambda _: counts)
             before = await client.info()

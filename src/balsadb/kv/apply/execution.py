@@ -156,7 +156,7 @@ class Execution:
         observed = reader.observed
         observed.reading = True
         self.reading = argv
-        self.read_began = reader.meter.units
+        self.read_began = reader.meter.units - reader.meter.left
         try:
             reply = run_read(reader, argv) if self.read_bytes <= READS_BYTES_MAX else TOO_MUCH
         except ReadIsLong:

@@ -66,6 +66,11 @@ class WorkMeter:
         result: _T = self.on_offload(units, work)
         return result
 
+    def end_interval_after(self, units: i64) -> None:
+        """Let the current interval end after `units` more. `units - left` still measures the work."""
+        self.units += units - self.left
+        self.left = units
+
     def end_interval(self) -> None:
         """Start the next interval of work and call `on_interval`. Call when the units `left` fall below 0."""
         self.units += self.interval - self.left

@@ -284,7 +284,7 @@ class Executor:
             configuration = decode_configuration(state.configuration)
         if not node.restore(state.index, state.term, state.log_time_ms, configuration):
             return False
-        self._responder.long_reads.give_back(True)
+        self._responder.long_reads.queue.give_back(True)
         self._machine.restore(base, state, sessions)
         self._reset()
         if self._gate.diverged or self._gate.fault is not None:

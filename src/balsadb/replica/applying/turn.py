@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
@@ -10,24 +11,26 @@ from balsadb.replica.applying.phase import MachineStatus, Phase
 from balsadb.replica.applying.time_slices import TimeSlices
 from balsadb.replica.effects import Effects
 from balsadb.replica.requests.deadlines import Deadlines
+from balsadb.replica.share import Share
 
 _STEP_BYTES: Final = 16
 """In a turn's apply cost, one Lua step counts as this many written bytes, which take about as long."""
 BRIEF_SECONDS: Final = 0.001
-"""The time in each turn for long reads, and again for the attempts of reads that may be costly."""
+"""The time for heavy reads in a turn of a busy node. It is short because a write takes several turns."""
 
 
 class Turn:
     """The current turn. A suspended command resumes in a later one, so it must not keep copies of fields."""
 
     __slots__ = (
-        "_brief_end",
         "_deadlines",
         "_machine",
+        "_share_end",
         "_status",
         "answered_bytes",
         "effects",
         "now_ms",
+        "share",
         "slices",
         "spent_bytes",
         "stopwatch",
@@ -38,7 +41,8 @@ class Turn:
         self._machine = machine
         self._status = status
         self.slices = TimeSlices()
-        self._brief_end = 0.0
+        self.share = Share()
+        self._share_end = 0.0
         self.stopwatch: Stopwatch | None = None
         """Times this node's commands; None if timing is off."""
         self.effects = Effects([])
@@ -58,13 +62,13 @@ class Turn:
         self.effects, self.now_ms = effects, now_ms
         self.spent_bytes = self.answered_bytes = 0
 
-    def begin_brief(self) -> None:
-        """Begin a part of the turn that should take `BRIEF_SECONDS`."""
-        self._brief_end = self.slices.seconds() + BRIEF_SECONDS
+    def begin_share(self) -> None:
+        """Begin the part of the turn for heavy reads: `BRIEF_SECONDS`, or all that is left."""
+        self._share_end = self.slices.seconds() + BRIEF_SECONDS if self.share.is_busy else inf
 
-    def is_brief_over(self) -> bool:
+    def is_share_over(self) -> bool:
         """Tell whether that part, or the turn's time slice, is used up."""
-        return self.slices.seconds() >= self._brief_end or self.slices.is_over()
+        return self.slices.is_over() or self.slices.seconds() >= self._share_end
 
     def offer_yield(self) -> None:
         """Suspend the running entry or read until a later turn, if its time slice is over."""

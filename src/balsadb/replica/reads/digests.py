@@ -8,16 +8,19 @@ from balsadb.kv.protocol.limits import DIGESTS_KEPT
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.raft.types import Index
+from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.reads.job import Job
-from balsadb.replica.reads.job_queue import JobQueue
 from balsadb.replica.reads.read_job import ReadContext
+from balsadb.replica.reads.scheduler import ReadScheduler
 from balsadb.replica.requests.open_requests import OpenRequests
 from balsadb.replica.requests.request import Request
 
 
 class _Digest(Job):
-    def __init__(self, owner: Digests, index: Index, unfilled: list[list[Reply]]) -> None:
-        super().__init__(None, 0)
+    def __init__(
+        self, owner: Digests, options: ReplicaOptions, index: Index, unfilled: list[list[Reply]]
+    ) -> None:
+        super().__init__(None, options)
         self.index = index
         self.unfilled = unfilled
         """The RAFT DIGEST replies, `[index, digest]`, whose digest this job has yet to fill in."""
@@ -49,7 +52,7 @@ class _Digest(Job):
 class Digests:
     """The unfinished digests, and the requests that wait for them."""
 
-    def __init__(self, context: ReadContext, queue: JobQueue, requests: OpenRequests) -> None:
+    def __init__(self, context: ReadContext, queue: ReadScheduler, requests: OpenRequests) -> None:
         self._context = context
         self._queue = queue
         self._requests = requests
@@ -61,7 +64,7 @@ class Digests:
         """Begin the digest that the last applied entry has asked for."""
         machine = self._context.machine
         digests = machine.state.digests
-        job = _Digest(self, machine.applied_index, digests.in_background)
+        job = _Digest(self, self._context.options, machine.applied_index, digests.in_background)
         digests.in_background = []
         digests.local[job.index] = b""
         self._jobs.append(job)

@@ -12,9 +12,10 @@ from balsadb.kv.apply.read_view import ReadView
 from balsadb.kv.protocol.errors import TOO_MUCH
 from balsadb.kv.protocol.limits import READS_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.replica.reads.job_queue import JobQueue
+from balsadb.replica.reads.read_costs import name_of
 from balsadb.replica.reads.read_job import ReadContext, ReadJob
-from balsadb.replica.requests.refusals import READ_INTERRUPTED
+from balsadb.replica.reads.scheduler import ReadScheduler
+from balsadb.replica.requests.refusals import QUEUE_FULL, READ_INTERRUPTED
 from balsadb.replica.requests.request import Command, Request
 
 
@@ -22,7 +23,7 @@ class InterleavedReads:
     """The jobs of such reads, and the requests that wait for them."""
 
     def __init__(
-        self, context: ReadContext, queue: JobQueue, finish: Callable[[Request, list[Reply]], None]
+        self, context: ReadContext, queue: ReadScheduler, finish: Callable[[Request, list[Reply]], None]
     ) -> None:
         self.context = context
         self._queue = queue
@@ -41,9 +42,9 @@ class InterleavedReads:
 
     def begin(self, argv: Command) -> Reply:
         """Keep the state for a read that was aborted in the running entry, and return its reply for now."""
-        refusal = self._queue.refusal(len(self.begun))
-        if refusal is not None:
-            return refusal
+        if len(self._queue.jobs) + len(self.begun) >= self.context.options.long_reads_max:
+            self._queue.totals.refused += 1
+            return QUEUE_FULL
         budget = self.context.machine.state.budget
         if self.count and budget.last_room() < 0:
             return budget.refusal()
@@ -96,6 +97,7 @@ class _InterleavedRead(ReadJob):
     ) -> None:
         super().__init__(owner.context, request, argv)
         self.view = view
+        self.name = name_of(argv)
         self._owner = owner
         self._place = place
 

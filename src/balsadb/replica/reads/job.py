@@ -9,13 +9,11 @@ from balsadb.kv.protocol.errors import ViewClosed
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.store.work_meter import Work, WorkMeter
 from balsadb.replica.applying.time_slices import TimeSlices
+from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.requests.refusals import VIEW_CLOSED
 from balsadb.replica.requests.request import ConnectionOrder
 from balsadb.util.compiled import mypyc_attr
 
-SLICE_UNITS: Final = 256
-"""Units of work that a job does per turn, about a millisecond. Kept small because a client's write takes
-several turns on the leader and on a follower, and each turn may include one such slice."""
 _INTERVAL: Final = 48
 """A job looks at the clock after this many units, since some take much longer than others."""
 
@@ -46,11 +44,13 @@ class Computation:
 class Job:
     """A subclass says what the work is, and who gets its result."""
 
-    def __init__(self, order: ConnectionOrder | None, offloaded_units: int) -> None:
+    def __init__(self, order: ConnectionOrder | None, options: ReplicaOptions) -> None:
         self.order = order
         """The connection that waits for the job; None if the node itself wants it done."""
         self.name = b""
         """That of its command."""
+        self.place = 0
+        """In the scheduler's queue."""
         self.slices_run = 0
         self.size = 0
         """An estimate of the job's memory, with `wanted_bytes`."""
@@ -68,7 +68,7 @@ class Job:
         self.reply: Reply = None
         self.meter: WorkMeter | None = None
         """None unless the job has started."""
-        self._offloaded_units = offloaded_units
+        self._options = options
         self._slices = TimeSlices()
         self._slice_end = 0
 
@@ -104,12 +104,12 @@ class Job:
         return self.computation is None or self.computation.is_finished
 
     def run_slice(self, is_over: Callable[[], bool]) -> None:
-        """Start or continue the work, until `SLICE_UNITS` are done or the turn's time is over."""
+        """Start or continue the work, until `long_read_units` are done or the turn's time is over."""
         is_new = self.meter is None
         meter = self.meter or self.open()
         reserved = meter.reserved
         self.slices_run += 1
-        self._slice_end = meter.units + SLICE_UNITS
+        self._slice_end = meter.units + self._options.long_read_units
         self._slices.is_over = is_over
         if is_new:
             self.meter = meter
@@ -156,7 +156,7 @@ class Job:
 
     def _offload(self, units: int, work: Work[Any]) -> Any:
         assert self.meter is not None
-        if units < self._offloaded_units:
+        if units < self._options.offloaded_units:
             return work(self.meter)
         computation = Computation(work)
         self.computation = computation

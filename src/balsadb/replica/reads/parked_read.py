@@ -7,9 +7,9 @@ from balsadb.kv.protocol.limits import READS_BYTES_MAX
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply, Streamed
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.store.work_meter import WorkMeter
-from balsadb.replica.reads.fair_reads import name_of_next
-from balsadb.replica.reads.job_queue import JobQueue
+from balsadb.replica.reads.read_costs import name_of_next
 from balsadb.replica.reads.read_job import ReadContext, ReadJob
+from balsadb.replica.reads.scheduler import ReadScheduler
 from balsadb.replica.requests.open_requests import OpenRequests
 from balsadb.replica.requests.request import Command, Request
 
@@ -20,7 +20,7 @@ class ParkedRead(ReadJob):
     def __init__(
         self,
         context: ReadContext,
-        queue: JobQueue,
+        queue: ReadScheduler,
         requests: OpenRequests,
         request: Request,
         argv: Command | None,

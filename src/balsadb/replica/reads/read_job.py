@@ -59,7 +59,7 @@ class ReadJob(Job):
     """Runs `argv`, or with None the request's transaction. A subclass provides the view."""
 
     def __init__(self, context: ReadContext, request: Request, argv: Command | None) -> None:
-        super().__init__(request.order, context.options.offloaded_units)
+        super().__init__(request.order, context.options)
         self.context = context
         self.request = request
         self.argv = argv

@@ -21,13 +21,12 @@ from balsadb.replica.applying.phase import MachineStatus
 from balsadb.replica.applying.prefetch import Prefetcher
 from balsadb.replica.applying.turn import Turn
 from balsadb.replica.limits import ReplicaOptions
-from balsadb.replica.reads.fair_reads import is_cheap
-from balsadb.replica.reads.job_queue import has_left
-from balsadb.replica.reads.long_reads import BRIEF_SHARE, LongReads
+from balsadb.replica.reads.long_reads import LongReads
+from balsadb.replica.reads.read_costs import LIGHT_UNITS, is_cheap, name_of
 from balsadb.replica.recovery.repair import Repair
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.queues import Queues
-from balsadb.replica.requests.refusals import CLIENT_LEFT, NOT_CONFIRMED
+from balsadb.replica.requests.refusals import NOT_CONFIRMED
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request
 from balsadb.replica.writes.own_entries import OwnEntries
 
@@ -70,11 +69,15 @@ class ReadRunner(RequestQueue):
         """The read request that is running."""
         self._command: Command | None = None
         self._command_units = 0
-        """The command of `_reading` that is running, and `WorkMeter.units` when it began."""
-        self._fair = long_reads.fair
+        """The command of `_reading` that is running, and the meter's `units - left` when it began."""
+        self._timed = (-1, 0.0)
+        """That figure for the read that was last seen at the end of an interval, and when it first was."""
+        self._units_max = 0
+        """When the meter has counted this many, a pipeline lets other clients' reads run."""
+        self._scheduler = long_reads.queue
         self._share = long_reads.share
-        self._is_brief = False
-        """True while the running read is one of `FairReads`."""
+        self._is_scheduled = False
+        """True if the running read has waited for the scheduler."""
         self._small_bytes = options.small_read_bytes
         self._offloaded_units = options.offloaded_units
         machine.meter.on_interval, machine.meter.on_offload = self._on_interval, self._on_offload
@@ -85,22 +88,28 @@ class ReadRunner(RequestQueue):
         return work(self._machine.meter)
 
     def _on_interval(self) -> None:
-        units = self._machine.meter.units
         execution = self._machine.execution
-        is_brief = self._is_brief and self._has_rivals()
-        is_over = self._turn.is_brief_over if is_brief else self._turn.slices.is_over
         if self._command is not None:
-            if self.long_reads.is_long(units - self._command_units, is_over):
-                self._abort(self._command)
-        elif execution.reading is not None and self.long_reads.is_long(units - execution.read_began, is_over):
-            self._abort(execution.reading)
+            self._judge(self._command, self._command_units)
+        elif execution.reading is not None:
+            self._judge(execution.reading, execution.read_began)
+        if self._is_scheduled and self._turn.is_share_over():
+            self._units_max = -1
         self._turn.offer_yield()
 
-    def _has_rivals(self) -> bool:
-        """Tell whether the running read may delay others. If not, it gets a whole slice and runs once."""
-        if self._fair.waiting or self.long_reads.jobs:
-            return True
-        return self._share.has_served(self._turn.slices.seconds())
+    def _judge(self, command: Command, began: int) -> None:
+        """Abort the running read if it must leave the live state. It is timed from its first interval on."""
+        meter = self._machine.meter
+        units = meter.units - meter.left - began
+        if units <= min(LIGHT_UNITS, self._long_read_units):
+            return
+        now = self._turn.slices.seconds()
+        if self._timed[0] != began:
+            self._timed = (began, now)
+        if self._reading is not None:
+            self._reading.order.read_units = units
+        if self._scheduler.costs.must_leave(name_of(command), units, now - self._timed[1]):
+            self._abort(command)
 
     def _abort(self, command: Command) -> None:
         """Raise ReadIsLong if the running read can move to a read view."""
@@ -140,11 +149,8 @@ class ReadRunner(RequestQueue):
                 if due and (is_costly or self._turn.spent_bytes >= self._apply_bytes_max):
                     self._turn.effects.again = True  # yield to other clients between expensive reads
                     if any(other.order is not request.order for other in due):
-                        self._note_contention()
+                        self._share.contend()
                     return
-
-    def _note_contention(self) -> None:
-        self._share.contend(self._turn.slices.seconds())
 
     def _set_aside(self) -> None:
         """Leave only the cheap reads in `due`. The others get no prefetch, for which all would wait."""
@@ -158,91 +164,54 @@ class ReadRunner(RequestQueue):
                 staying.add(request.order)
                 self.due.append(request)
             else:
-                self._fair.add(request)
+                self._scheduler.add_waiting(request)
         if staying:
-            self._share.served(self._turn.slices.seconds())
+            self._share.serve()
         if len(self.due) < count:
             self._prefetcher.forget_reads()
 
-    def _attempt_fairly(self) -> None:
-        """Run the reads whose turn it is, for a brief slice."""
-        meter = self._machine.meter
+    def _run_scheduled(self) -> bool:
+        """Run the read whose turn it is; tell whether the turn must end."""
         stopwatch = self._observed.stopwatch = self._turn.stopwatch
         if stopwatch is not None:
             stopwatch.begin()
-        self._turn.begin_brief()
-        while (name := self._next_name()) is not None:
-            request = self._fair.take(name)
-            if request.replies is None and self._is_abandoned(request):
-                self._requests.refuse(request, CLIENT_LEFT)
-            request.extend(self._turn.deadline_ms)
-            self._requests.unpark(request)
-            if request.replies is None:
-                began = self._turn.slices.seconds()
-                before = meter.units - meter.left
-                self._is_brief = True
-                self._run(self.due.popleft())
-                self._is_brief = False
-                self._share.stepped(name, began, self._turn.slices.seconds())
-                self._fair.charge(request, min(meter.units - meter.left - before, self._long_read_units))
-            if self._turn.is_brief_over() or self._turn.answered_bytes >= self._apply_bytes_max:
-                if request.costly or request.progress is not None:
-                    self._note_contention()
-                return
-
-    def _next_name(self) -> bytes | None:
-        return self._fair.next_name(self._share.held_back(self._turn.slices.seconds()))
-
-    def _is_abandoned(self, request: Request) -> bool:
-        """Tell whether a read need not run. After a half-close, only a scan gives way to other reads."""
-        gives_way = request.costly and len(self._fair.waiting) > 0
-        return request.order.is_closed or (gives_way and has_left(request.order, self._turn.now_ms))
+        self._is_scheduled = True
+        was_suspended = self._run(self.due.popleft())
+        self._is_scheduled = False
+        return was_suspended or self._turn.answered_bytes >= self._apply_bytes_max
 
     def advance_heavy_reads(self, serves_others: bool) -> None:
-        """Give costly and long reads their time slices, and ask for another turn if there is more to do."""
+        """Give the scheduler its part of the turn, and ask for another turn if there is more to do."""
         began = self._turn.slices.seconds()
-        if self.long_reads.jobs:
-            self._share.contend(began)
         effects = self._turn.effects
         if effects.write is not None:
-            self._share.served(began)
+            self._share.serve()
         has_output = len(effects.messages) > 0 or len(effects.finished) > 0 or effects.write is not None
         if self._share.must_rest(began, serves_others, has_output):
             effects.again |= self._share.lets_output_pass
             effects.soon = True
             return
         count = len(self.due)
-        if self._fair.waiting and self._status.is_usable:
-            self._turn.slices.run(self._attempt_fairly)
-        if self.long_reads.jobs and not (self._status.is_installing or self._status.is_broken):
-            self.long_reads.queue.advance()
+        has_work = self._scheduler.advance(self._run_scheduled)
         self._share.ran(began, self._turn.slices.seconds())
         if len(self.due) > count:
             self._prefetcher.forget_reads()
-        has_attempts = self._next_name() is not None and self._status.is_usable
-        effects.again |= len(self.due) > count or has_attempts or self.long_reads.queue.has_work
-        if not self._fair.waiting:
-            self._share.relax(began)
-
-    def _give_back(self, with_digests: bool) -> None:
-        self.long_reads.give_back(with_digests)
-        while (name := self._fair.next_name([])) is not None:
-            self._requests.unpark(self._fair.take(name))
+        effects.again |= has_work or len(self.due) > count
 
     def is_idle(self) -> bool:
         """Tell whether no read is ready, running or long."""
-        return not (self.due or self._fair.waiting or self.long_reads.jobs or self._reading is not None)
+        return not (self.due or self._scheduler.waiting or self.long_reads.jobs or self._reading is not None)
 
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """Stop abandoned reads, and return those that have timed out while the state was unfit for them."""
         count = len(self.due)
-        self.long_reads.queue.tick(now_ms)
+        self._scheduler.tick(now_ms)
         if len(self.due) > count:
             self._prefetcher.forget_reads()
         if self._status.is_usable or self._status.is_busy:
             return []
         told = self._repair.refusal
-        self._give_back(False)
+        self._scheduler.give_back(False)
         waiting = [request for request in self.due if request.replies is None]
         late = [request for request in waiting if told is not None or request.deadline_ms <= late_ms]
         self.due.clear()
@@ -254,7 +223,7 @@ class ReadRunner(RequestQueue):
         """If the ending is final, abort the long reads, and return all reads: long, suspended or ready."""
         if not ending.is_final:
             return []
-        self._give_back(True)
+        self._scheduler.give_back(True)
         reads = [*self.due] if self._reading is None else [self._reading, *self.due]
         self.due.clear()
         self._prefetcher.forget_reads()
@@ -290,7 +259,7 @@ class ReadRunner(RequestQueue):
         misses = observed.misses
         published = len(observed.messages)
         self._command = _TRANSACTION
-        self._command_units = machine.meter.units
+        self._command_units = machine.meter.units - machine.meter.left
         try:
             reply = machine.read_transaction(request.commands)
         except ReadIsLong:
@@ -313,17 +282,18 @@ class ReadRunner(RequestQueue):
         replies: list[Reply] = []
         size = before = 0 if progress is None else progress.reply_bytes
         meter = machine.meter
-        units_max = meter.units + self._long_read_units // (BRIEF_SHARE if self._is_brief else 1)
+        self._units_max = meter.units + self._long_read_units
         for command in commands:
             if size > self._small_bytes and size <= _READS_BYTES_MAX and may_be_long(command):
                 self._postpone(request, None, replies, size)
                 return None
-            if meter.units > units_max and replies:
+            if meter.units > self._units_max and replies:
                 self._interrupt(request, replies, size)
                 self.due.appendleft(request)
                 self._prefetcher.forget_reads()
                 return None
-            self._command, self._command_units = command, meter.units
+            self._command = command
+            self._command_units = meter.units - meter.left
             try:
                 reply = machine.read(command) if size <= _READS_BYTES_MAX else TOO_MUCH
             except ReadIsLong:
@@ -358,13 +328,12 @@ class ReadRunner(RequestQueue):
         self._machine.abort_read()
         if self._interrupt(request, replies, size):
             self.long_reads.add_read(request, command)
-            self._note_contention()
 
     def _interrupt(self, request: Request, replies: list[Reply], size: int) -> bool:
         """Save a partly run read request's replies; return False if it got an error while suspended."""
         if request.replies is not None:
             return False
-        request.order.is_light = False
+        request.order.read_units = self._long_read_units
         progress = request.interrupt()
         self._turn.answered_bytes += size - progress.reply_bytes
         progress.replies += replies

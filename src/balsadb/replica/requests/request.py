@@ -173,13 +173,12 @@ class ConnectionOrder:
         "held_bytes",
         "in_flight",
         "is_closed",
-        "is_light",
         "kind",
         "left_ms",
         "owner",
         "parked",
+        "read_units",
         "refused_from",
-        "served_until",
         "submitted",
         "written",
     )
@@ -211,10 +210,8 @@ class ConnectionOrder:
         """The `Request.number` of the newest request."""
         self.refused_from = 0
         """If `gapless`, the number of the first request behind a retryable refusal; 0 if there was none."""
-        self.served_until = 0
-        """The virtual time of `FairReads` that this connection's reads have used up."""
-        self.is_light = False
-        """True if its last read there took little work, and none has been costly since."""
+        self.read_units = 0
+        """The work of its last read that has waited for the scheduler, or that was not light; else 0."""
         self.left_ms = 0
         """Monotonic time at which the client has closed its sending side; 0 if it has not. It may be gone, or
         still expect its replies (rule R6)."""

@@ -16,18 +16,13 @@ from balsadb.kv.protocol.limits import STEP_WORK
 from balsadb.kv.protocol.reply import OK
 from balsadb.kv.state.faults import EXPIRY_PAUSE_MS
 from balsadb.raft.node import Node, Role
-from balsadb.replica.applying.time_slices import TimeSlices
+from balsadb.replica.applying.turn import Turn
 from balsadb.replica.recovery.reports import Reports
 from balsadb.replica.requests.open_requests import OpenRequests
 from balsadb.replica.requests.request import Request
+from balsadb.replica.share import rest_until
 from balsadb.replica.writes.proposals import Proposals
 
-BUSY_TICKS: Final = 25
-"""A node is busy for this long after it has answered a client."""
-PAUSE_FACTOR: Final = 3
-PAUSE_SECONDS_MAX: Final = 0.1
-"""On an overloaded machine a step takes longer than its work suggests. So the pause after it lasts at least
-`PAUSE_FACTOR` times as long as it was in flight, up to this limit."""
 IDLE_STEP_SIZE: Final = 3
 IDLE_STEPS: Final = 2
 """The steps in flight in an idle cluster: one is replicated while the other is applied."""
@@ -49,14 +44,15 @@ class Pacer:
         requests: OpenRequests,
         proposals: Proposals,
         reports: Reports,
-        slices: TimeSlices,
+        turn: Turn,
     ) -> None:
         self._node = node
         self._machine = machine
         self._requests = requests
         self._proposals = proposals
         self._reports = reports
-        self._slices = slices
+        self._slices = turn.slices
+        self._share = turn.share
         self.in_flight: dict[Request, Job] = {}
         """The steps that were proposed and have not run."""
         self._for_writers: Request | None = None
@@ -67,8 +63,8 @@ class Pacer:
         """The log time until which each job rests whose step has failed (rule S9)."""
         self._proposed_at = 0.0
         self._pause_until = 0.0
+        """On an overloaded machine a step takes longer than its work suggests, so a rest follows it too."""
         self._has_due = False
-        self._busy_ticks = 0
         self._unpaid_work = 0
         requests.on_own_answered = self._end_step
 
@@ -79,7 +75,7 @@ class Pacer:
 
     def count(self, ticks: int) -> None:
         """Let ticks pass."""
-        self._busy_ticks = max(0, self._busy_ticks - ticks)
+        self._share.count(ticks)
         self._unpaid_work = max(0, self._unpaid_work - ticks * STEP_WORK)
 
     @property
@@ -103,8 +99,7 @@ class Pacer:
                 self._paused_ms[job.name] = self._node.stamp_ms + EXPIRY_PAUSE_MS
             return
         if not is_for_writers:
-            now = self._slices.seconds()
-            self._pause_until = now + min(PAUSE_FACTOR * (now - self._proposed_at), PAUSE_SECONDS_MAX)
+            self._pause_until = rest_until(self._proposed_at, self._slices.seconds())
             self._unpaid_work += work
         if work and machine.features.work_steps:
             self._go_on(False)
@@ -153,9 +148,10 @@ class Pacer:
     def _note_clients(self, is_urgent: bool) -> None:
         answered = self._requests.last_answered
         self._requests.last_answered = None
-        if answered is not None and not _is_waiting_for_index(answered):
-            self._busy_ticks = BUSY_TICKS
-        is_idle = self._busy_ticks == 0
+        share = self._share
+        if answered is not None and not (share.is_contended or _is_waiting_for_index(answered)):
+            share.serve()  # beside heavy readers, `ReadRunner` tells the other clients from them
+        is_idle = not (share.is_busy or share.is_contended)
         self._reports.wanted |= is_urgent and is_idle != self._reports.is_idle
         self._reports.is_idle = is_idle
 

@@ -48,7 +48,7 @@ def _sessions(parts: Parts) -> int:
 
 
 def _long_reads(parts: Parts) -> int:
-    return parts.replica.long_reads.counts().reserved_bytes
+    return parts.replica.long_reads.queue.counts().reserved_bytes
 
 
 USES: Final = (
@@ -102,5 +102,5 @@ def budget_facts(parts: Parts) -> dict[str, int]:
 
 def long_read_facts(parts: Parts) -> dict[str, int]:
     """Return the fields of INFO and the status that count long reads."""
-    counts = parts.replica.long_reads.counts()
+    counts = parts.replica.long_reads.queue.counts()
     return {f"long_reads_{name}": getattr(counts, name) for name in (*LONG_READ_STATES, *LONG_READ_OUTCOMES)}

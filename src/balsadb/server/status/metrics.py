@@ -285,7 +285,7 @@ class NodeCollector(Collector):
         yield uses
 
     def _long_reads(self) -> Iterator[Metric]:
-        counts = self._introspection.parts.replica.long_reads.counts()
+        counts = self._introspection.parts.replica.long_reads.queue.counts()
         current = _family("long_reads", "Long reads that are running or waiting.", "state")
         for state in LONG_READ_STATES:
             current.add_metric([state], getattr(counts, state))

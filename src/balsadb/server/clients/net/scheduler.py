@@ -154,9 +154,8 @@ class Scheduler:
             if perf_counter() >= until:
                 break
         if self._writing and self._share.is_contended:
-            now = perf_counter()
-            self._share.contend(now)
-            self._share.ran_on(now - began)
+            self._share.contend()
+            self._share.ran_on(perf_counter() - began)
             self._driver.wake()
         elif self._writing:
             self._driver.wake_to_end()

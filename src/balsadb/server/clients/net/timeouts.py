@@ -66,7 +66,7 @@ class Sweeper:
         self.idle_ms_max = idle_ms_max
 
     def _sweep(self) -> None:
-        for order in self._replica.long_reads.orders():
+        for order in self._replica.long_reads.queue.orders():
             check_departure(order, self._replica.now_ms)
         if not self._to_sweep:
             clients = self.to_check()
