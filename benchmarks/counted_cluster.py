@@ -38,15 +38,16 @@ timer."""
 SCRIPT = (
     b"if redis.call('get', KEYS[1]) == ARGV[1] then return 0 end redis.call('set', KEYS[1], 'a') return 1"
 )
+LOOP = b"for i = 1, 1500 do redis.call('get', KEYS[1]) end return 1"
 
 
 def encode(*commands: str) -> bytes:
-    """Encode commands in RESP. `KEY`, `VALUE` and `SCRIPT` are placeholders; a key's number stays open."""
+    """Encode commands in RESP. `KEY`, `VALUE`, `SCRIPT` and `LOOP` are placeholders; KEY's number is open."""
     out = b""
     for command in commands:
         out += b"*%d\r\n" % len(words := command.encode().split())
         for word in words:
-            text = {b"VALUE": VALUE, b"SCRIPT": SCRIPT}.get(word, word)
+            text = {b"VALUE": VALUE, b"SCRIPT": SCRIPT, b"LOOP": LOOP}.get(word, word)
             out += b"$8\r\nkey%05d\r\n" if word == b"KEY" else b"$%d\r\n%b\r\n" % (len(text), text)
     return out
 
@@ -75,6 +76,8 @@ class Load(NamedTuple):
     round_us: int
     """How far the clock moves after a round: about as long as it takes in a real cluster."""
     login: Login = BARE
+    data: tuple[str, ...] = ()
+    """The commands that store what it reads."""
 
     @property
     def commands(self) -> int:
@@ -88,6 +91,7 @@ JOB = encode(
     "MULTI", "HSET job data VALUE", "EXPIRE job 99", "RPUSH jobs KEY", "LPOP jobs", "DEL job", "EXEC"
 )
 JOB_DONE = OK + 5 * b"+QUEUED\r\n" + b"*5\r\n:1\r\n:1\r\n:1\r\n$8\r\nkey00000\r\n:1\r\n"
+SETS = tuple(f"SADD {key} {' '.join(map(str, range(1_000)))}" for key in "ab")
 LOADS = {
     "SET, 1 client": Load(SET, OK, 1, 1, 100, 500),
     "SET, 64 clients": Load(SET, OK, 64, 1, 5, 5_000),
@@ -103,8 +107,12 @@ LOADS = {
     "named user: GET, 4 clients x 16": Load(GET, FOUND, 4, 16, 8, 2_500, USER),
     "MULTI, 1 client": Load(JOB, JOB_DONE, 1, 1, 90, 1_000),
     "EVAL, 1 client": Load(encode("EVAL SCRIPT 1 KEY b"), b":1\r\n", 1, 1, 30, 1_000),
+    "read of 2 ms: SINTERCARD, 16 clients": Load(
+        encode("SINTERCARD 2 a b"), b":1000\r\n", 16, 1, 1, 32_000, data=SETS
+    ),
+    "read of 7 ms: EVAL_RO, 1 client": Load(encode("EVAL_RO LOOP 1 KEY"), b":1\r\n", 1, 1, 5, 7_000),
 }
-"""The script comes last, since it shortens the values."""
+"""EVAL shortens the values, and a long read changes how a node schedules reads. So they come last."""
 KEYS = 256
 
 
@@ -183,7 +191,7 @@ class Connection:
             self._sequence += load.depth
             numbers = range(first, self._sequence)
             requests = [encode(f"ONCE {self.session} {number} {first} SET KEY VALUE") for number in numbers]
-        return b"".join(request % next(keys) for request in requests)
+        return b"".join(request % next(keys) if b"%" in request else request for request in requests)
 
 
 Round = list[tuple[asyncio.Transport, bytes]]
@@ -302,6 +310,8 @@ async def cluster(loop: VirtualLoop, directory: str, loads: list[Load]) -> Async
         for _ in range(max(load.clients for load in LOADS.values() if load.login is login)):
             await clients.connect(leader.config.listen, login)
         await clients.run(Load(SET, OK, 4, 16, 0, 5_000, login), KEYS // 64)
+    for command in [command for load in loads for command in load.data]:
+        await clients.ask(await clients.connect(leader.config.listen, BARE), command)
     await clients.connect(follower.config.listen, BARE)
     yield clients
 
@@ -313,6 +323,7 @@ async def count(names: list[str], directory: str) -> None:
         for name in names:
             await clients.run(LOADS[name], WARM_ROUNDS)
         await clients.run(LOADS["SET, 64 clients"], KEYS // 64)
+        await clients.settle()  # with the next one, a node forgets that it had long reads
         switch = ["vgdb", f"--pid={os.getpid()}", "instrumentation", "on"]
         await asyncio.to_thread(subprocess.run, switch, check=True, capture_output=True)
         for name in names:
