@@ -20,6 +20,7 @@ from balsadb.testing import LocalCluster, free_ports
 from cutting_proxy import CuttingProxy
 from e2e.load import expected, read_everywhere
 from local_proxy import local_proxy
+from redis_py.direct import count_direct_commands
 
 BENCHMARK = Path(__file__).parents[2] / "benchmarks" / "exactly_once.py"
 CALL_SECONDS = 100
@@ -104,7 +105,8 @@ async def write_under_faults(cluster: LocalCluster) -> tuple[list[Writer], int]:
 
 
 @pytest.mark.promise
-def test_each_write_runs_once_through_the_clerk_the_proxy_and_balsadb_redis():
+def test_each_write_runs_once_through_the_clerk_the_proxy_and_balsadb_redis(monkeypatch):
+    direct = count_direct_commands(monkeypatch)
     with contextlib.closing(LocalCluster(nodes=3)) as cluster:
         writers, replies_cut = asyncio.run(write_under_faults(cluster))
         for writer in writers:
@@ -112,6 +114,7 @@ def test_each_write_runs_once_through_the_clerk_the_proxy_and_balsadb_redis():
                 expected(writer.acknowledged)
             }
     assert replies_cut > 20
+    assert direct.sent > direct.answered > STEP
 
 
 @pytest.mark.long

@@ -7,23 +7,30 @@ import itertools
 import sys
 
 import pytest
+from redis import ResponseError
 
 from balsadb.redis import Redis
+from redis_py.direct import count_direct_commands
 
 pytestmark = pytest.mark.slow
+
+DIRECT_FILES = "balsadb/redis/connection.py", "balsadb/redis/failover.py", "shard/direct.py"
 
 
 class TimeLimit(Exception):
     pass
 
 
-def is_interrupted(call, number):
-    """Raise `TimeLimit` at the start of a call's `number`th function, if it has so many."""
+def is_interrupted(call, number, files=()):
+    """Raise `TimeLimit` at a call's `number`th function, or line of `files`, if it has so many."""
     entries = itertools.count(1)
 
     def trace(frame, event, _):
-        if "/balsadb/" in frame.f_code.co_filename and next(entries) == number:
+        name = frame.f_code.co_filename
+        is_counted = name.endswith(files) if files else "/balsadb/" in name
+        if is_counted and next(entries) == number:
             raise TimeLimit
+        return trace if files and is_counted else None
 
     before = sys.gettrace()
     sys.settrace(trace)
@@ -43,4 +50,32 @@ def test_the_next_call_gets_its_own_reply(url, command):
             if not is_interrupted(lambda: r.execute_command(*command), number):
                 break
             assert (r.get("b"), r.incr("count")) == (b"B", number)
+    assert number > 20
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.filterwarnings("ignore:Exception ignored.*generator")
+@pytest.mark.parametrize("command", [("INCR", "n"), pytest.param(("INCR", "a"), marks=pytest.mark.long)])
+def test_and_after_any_line_of_the_direct_path(url, command, monkeypatch):
+    """The second command fails, so the core takes it over."""
+    direct = count_direct_commands(monkeypatch)
+    counts = itertools.count(1)
+
+    def call():
+        with contextlib.suppress(ResponseError):
+            r.execute_command(*command)
+
+    with Redis.from_url(url) as r:
+        r.mset({"a": "A", "b": "B"})
+        for number in itertools.count(1):
+            before = direct.answered
+            while direct.answered == before:
+                assert r.incr("count") == next(counts)
+            if not is_interrupted(call, number, DIRECT_FILES):
+                break
+            assert r.get("b") == b"B"
+            connection = r.connection_pool._available_connections[-1]
+            session = connection._conversation.driver.core.status.session
+            assert session is None or session.is_idle
+        assert int(r.get("n") or 0) <= number
     assert number > 20

@@ -32,6 +32,15 @@ def test_replies_come_out_as_they_went_in():
         assert framer.buffered_bytes == 0
 
 
+def test_one_reply_is_told_from_a_part_from_more_and_from_a_push():
+    rng = random.Random(0)
+    for reply in [draw(rng) for _ in range(100)]:
+        data = reply + draw(rng)
+        ends = [end for end in range(1, len(data) + 1) if frames.is_one_reply(data[:end])]
+        assert ends == ([] if reply.startswith(b">") else [len(reply)])
+    assert not any(map(frames.is_one_reply, [b"-ERR no\r\n", b"HTTP/1.1 400\r\n", b"+", b"$-2\r\n"]))
+
+
 def test_only_an_outermost_error_is_decoded():
     error, array = ReplyFramer().feed(b"-ERR no\r\n*1\r\n-ERR no\r\n")
     assert (type(error), error.text, array) == (ErrorReply, b"ERR no", b"*1\r\n-ERR no\r\n")

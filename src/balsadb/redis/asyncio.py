@@ -63,8 +63,10 @@ class AsyncFailOver(FailOver):
         """Send a command; `read_response` returns its reply."""
         if self._is_handshake(args):
             await super().send_command(*args, **options)
+        elif data := self._conversation.begin_directly(argv := self._split(args)):
+            self._write(memoryview(data), 0)
         else:
-            await self._conversation.send([self._split(args)])
+            await self._conversation.send([argv])
 
     async def send_packed_command(self, command: Any, check_health: bool = True) -> None:
         """Send commands packed by `pack_commands`."""
@@ -79,6 +81,7 @@ class AsyncFailOver(FailOver):
         if conversation.is_awaited or conversation.is_listening:
             return await conversation.await_reply(timeout)
         if self._is_open and (self._reader.at_eof() or self._reader.exception()):
+            conversation.leave_direct_path()
             await conversation.driver.leave(
                 conversation.driver.main, "the server has closed an idle connection"
             )
@@ -91,6 +94,8 @@ class AsyncFailOver(FailOver):
         if self._is_busy:
             return await super().read_response(disable_decoding, *args, **options)
         timeout = args[0] if args else options.get("timeout")
+        if timeout is None and (data := await self._conversation.read_directly()):
+            return self._decode(data, disable_decoding)
         subscriber = options.get("disconnect_on_error") is False
         reply = await self._conversation.read(timeout, subscriber, disable_decoding)
         return await handler(reply) if (handler := self._push_handler(reply)) else reply

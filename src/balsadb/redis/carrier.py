@@ -139,7 +139,7 @@ class BlockingCarrier(Carrier):
                 return [carrier]
             by_descriptor[descriptor] = carrier
         try:
-            return [by_descriptor[one] for one in _poll(list(by_descriptor), seconds)]
+            return [by_descriptor[one] for one in poll(list(by_descriptor), seconds)]
         except OSError:  # another thread has closed one
             return carriers
 
@@ -159,7 +159,7 @@ class BlockingCarrier(Carrier):
         raise RuntimeError("a blocking connection was asked to wait for an event loop")
 
 
-def _poll(descriptors: list[int], seconds: float) -> list[int]:
+def poll(descriptors: list[int], seconds: float) -> list[int]:
     """Return the readable descriptors. Unlike epoll, this keeps nothing that a fork would share."""
     if not hasattr(select, "poll"):  # Windows and eventlet, whose `select` takes descriptors above 1023
         return select.select(descriptors, [], [], seconds)[0]

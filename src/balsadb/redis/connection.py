@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import socket
 from collections.abc import Coroutine
@@ -15,7 +16,8 @@ from balsadb.client.core.call import Address
 from balsadb.client.core.session import LONG_TIMEOUT
 from balsadb.redis import rq_worker
 from balsadb.redis.adapter import FailOver, Packed
-from balsadb.redis.carrier import NOT_READY, BlockingCarrier
+from balsadb.redis.carrier import NOT_READY, READ_BYTES, BlockingCarrier, poll
+from balsadb.redis.failover import DIRECT_SECONDS
 from balsadb.redis.finalizers import call_within
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Pool
@@ -27,6 +29,14 @@ WRITE_BYTES_MAX: Final = 256 * 1024
 
 
 run: Final = BlockingCarrier.run
+
+
+def _receive(sock: socket.socket | None) -> bytes:
+    """Return what arrives within the socket's timeout."""
+    try:
+        return b"" if sock is None else sock.recv(READ_BYTES)
+    except OSError:
+        return b""  # the core waits on, or finds the connection closed
 
 
 class Never(Retry):
@@ -50,16 +60,13 @@ class Blocking(FailOver):
         """Run a step of a call. A signal handler may raise an exception at any line of it."""
         try:
             return run(work)
-        except (redis.RedisError, UnicodeDecodeError):
-            raise
-        except BaseException:
-            if not self.is_listening:
-                run(self._conversation.restart())
+        except BaseException as error:
+            run(self._conversation.recover(error))
             raise
 
     def give_up_replies(self) -> None:
         """Make sure that no later call gets a reply which the program has not read."""
-        if self._conversation.is_awaited and self._conversation.driver.pid == os.getpid():
+        if self._own_conversation.is_awaited and self._conversation.driver.pid == os.getpid():
             run(self._conversation.end("a reply was not read"))
 
     def _follow_timeout(self, settings: dict[str, Any]) -> None:
@@ -71,7 +78,7 @@ class Blocking(FailOver):
 
     def connect(self) -> None:
         """Connect to any reachable server of the cluster."""
-        if self._conversation.needs_server() and not self._is_busy:
+        if self._own_conversation.direct is None and self._conversation.needs_server() and not self._is_busy:
             self._do(self._conversation.connect())
 
     def disconnect(self, *args: Any, **named: Any) -> None:
@@ -88,8 +95,8 @@ class Blocking(FailOver):
         """Send a command; `read_response` returns its reply."""
         if self._is_handshake(args):
             super().send_command(*args, **options)
-        else:
-            self._do(self._conversation.send([self._split(args)]))
+        elif not self._send_directly(argv := self._split(args)):
+            self._do(self._conversation.send([argv]))
 
     def send_packed_command(self, command: Any, check_health: bool = True) -> None:
         """Send commands packed by `pack_commands`."""
@@ -100,11 +107,17 @@ class Blocking(FailOver):
 
     def can_read(self, timeout: float | None = 0) -> bool:
         """Tell whether a reply or message is there, or arrives within `timeout` seconds."""
+        direct = self._own_conversation.direct
+        if direct is not None and direct.command is None and timeout == 0:
+            descriptor = -1 if self._sock is None else self._sock.fileno()
+            if descriptor >= 0 and not poll([descriptor], 0):
+                return False
         if self._is_busy:
             return bool(super().can_read(timeout))
         conversation = self._conversation
         if not (conversation.is_awaited or conversation.is_listening) and (timeout == 0 or not self._is_open):
             # A pool checks a connection before it lends it. A subscriber connects, and so subscribes again.
+            conversation.leave_direct_path()
             while self._do(conversation.driver.receive(0)):
                 pass  # the reply to a session's renewal, or the end of the connection
             if timeout != 0 or self._connect_callbacks:  # a pool would repeat a failed attempt
@@ -115,11 +128,37 @@ class Blocking(FailOver):
 
     def read_response(self, disable_decoding: bool = False, **options: Any) -> Any:
         """Return the next reply, or raise it if it is an error."""
+        conversation = self._own_conversation
+        if (direct := conversation.direct) is not None and direct.command is not None:
+            try:
+                if conversation.is_direct_reply(data := _receive(self._sock)):
+                    return self._decode(data, disable_decoding)
+            except BaseException as error:
+                run(self._conversation.recover(error))
+                raise
         if self._is_busy:
             return super().read_response(disable_decoding, **options)
         subscriber = options.get("disconnect_on_error") is False
         reply = self._do(self._conversation.read(None, subscriber, disable_decoding))
         return handler(reply) if (handler := self._push_handler(reply)) else reply
+
+    def _send_directly(self, argv: list[bytes]) -> bool:
+        """Write a lone quick command straight to the socket, and tell whether that was allowed."""
+        sock = self._sock
+        try:
+            if sock is None or not (data := self._own_conversation.begin_directly(argv)):
+                return False
+            try:
+                if sock.gettimeout() != DIRECT_SECONDS:
+                    sock.settimeout(DIRECT_SECONDS)
+                sock.sendall(data)
+            except OSError:
+                with contextlib.suppress(OSError):
+                    sock.shutdown(socket.SHUT_RDWR)  # the core's read reports the loss
+        except BaseException as error:
+            run(self._conversation.recover(error))
+            raise
+        return True
 
     # ------------------------------------------------------------------ for the carrier
 
@@ -174,6 +213,7 @@ class _Lending(Pool):
             connection.give_up_replies()
             connection._follow_timeout(self.connection_kwargs)
             if connection._patience > LONG_TIMEOUT and rq_worker.is_about_to_exit():
+                connection._conversation.leave_direct_path()
                 connection._conversation.driver.close_long_sessions()
         return super().release(connection)
 

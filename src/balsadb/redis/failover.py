@@ -12,7 +12,9 @@ from typing import Any, Final, Protocol
 
 import redis
 
+from balsadb.client.core.shard.direct import DirectPath
 from balsadb.client.failover.connection import FailoverConnection
+from balsadb.client.failover.pipeline import direct_command
 from balsadb.client.failover.policy import Policy
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
 from balsadb.client.protocol.encoding import NOTHING
@@ -30,7 +32,7 @@ from balsadb.redis import rq_worker
 from balsadb.redis.breaker import watch_over
 from balsadb.redis.carrier import Endpoint
 from balsadb.redis.errors import WaitUnknown, translate
-from balsadb.redis.sockets import Driver, Setup, outlasting
+from balsadb.redis.sockets import BLOCKED_SECONDS, Driver, Setup, outlasting
 
 TIMEOUT: Final = 10.0
 """Default limit for a whole call in seconds, if no `socket_timeout` is given."""
@@ -39,6 +41,8 @@ ABSENCE: Final = 1.0
 
 This keeps pending calls from timing out although their replies are already in the socket buffer.
 """
+DIRECT_SECONDS: Final = 0.05
+"""How long a caller waits for a reply on the direct path, before the core takes the command over."""
 LISTENING: Final = frozenset([*SUBSCRIBING, b"MONITOR"])
 
 _INVALIDATION: Final = b">2\r\n$10\r\ninvalidate\r\n"
@@ -70,6 +74,8 @@ class Conversation:
 
     def _start(self, state: ConnectionState) -> None:
         """Begin with what commands have set in `state`, but without watches and subscriptions."""
+        self.direct: DirectPath | None = None
+        """Set while commands bypass the core. Whatever uses the core calls `leave_direct_path` first."""
         state.drop_pending()
         driver = self.driver
         self._policy = Policy(driver.core, self._timeout, waits_for_room=rq_worker.is_calling)
@@ -106,6 +112,8 @@ class Conversation:
     @property
     def is_awaited(self) -> bool:
         """Tell whether a reply is still to be read."""
+        if (direct := self.direct) is not None:
+            return direct.command is not None
         commands = self._commands
         return not self.is_listening and (bool(self._inbox) or commands.has_ended or not commands.is_idle)
 
@@ -122,6 +130,62 @@ class Conversation:
         commands.forget_gap()
         return True
 
+    # ------------------------------------------------------------------ the direct path
+
+    def begin_directly(self, argv: list[bytes]) -> bytes:
+        """Return a lone quick command for the caller to write to the socket; nothing if it is for `send`."""
+        command = direct_command(argv)
+        driver = self.driver
+        if command is None or driver.pid != os.getpid():
+            return b""
+        with driver.lock:
+            now = monotonic()
+            driver.cluster.refresh()
+            if self.direct is None and self._is_at_rest:
+                self.direct = self._commands.direct_path(now)
+            data = b"" if self.direct is None else self.direct.send(command, now)
+        if data:
+            self._unanswered = [argv]
+        return data
+
+    @property
+    def _is_at_rest(self) -> bool:
+        is_busy = self._inbox or self._reader or self._connecting or self.driver.has_work
+        return not (is_busy or self.is_listening) and self._timeout > DIRECT_SECONDS
+
+    def is_direct_reply(self, data: bytes | None) -> bool:
+        """Tell whether what has arrived answers that command. If not, `read` goes on with it."""
+        with self.driver.lock:
+            if not (data and self.direct is not None and self.direct.received(data, monotonic())):
+                return False
+        self._unanswered = None
+        return True
+
+    async def read_directly(self) -> bytes | None:
+        """Return that reply from a stream of asyncio, if it arrives soon."""
+        if self.direct is None or self.direct.command is None:
+            return None
+        try:
+            data = await self.driver.main.read(DIRECT_SECONDS)
+        except OSError:  # the stream raises it again
+            return None
+        except BaseException:
+            await self.end("a call was interrupted")
+            raise
+        return data if self.is_direct_reply(data) else None
+
+    def leave_direct_path(self) -> None:
+        """Return to the core, which takes over a command in flight."""
+        with self.driver.take_over_lock():
+            direct = self.direct
+            self.direct = None
+            if direct is None:
+                return
+            self._left_at = direct.used_at
+            self._commands.take_over(direct, monotonic())
+            if not self._commands.is_idle:
+                self._catch_up(BLOCKED_SECONDS)  # a blocked event loop may have left the reply unread
+
     # ------------------------------------------------------------------ sending
 
     def needs_server(self) -> bool:
@@ -135,6 +199,7 @@ class Conversation:
 
     async def connect(self) -> None:
         """Connect to a server."""
+        self.leave_direct_path()
         core = self.driver.core
         began_at = monotonic()
         call = core.submit(NOTHING, began_at + self._timeout)
@@ -155,6 +220,8 @@ class Conversation:
         """
         if self.driver.pid != os.getpid():
             await self.restart(self._owner._initial_state())
+        if self.direct is not None:
+            self.leave_direct_path()
         if self._commands.has_ended and self._commands.is_idle and not (self._inbox or self.is_listening):
             await self.end("the connection has ended")  # such as after QUIT
         self._catch_up()
@@ -202,6 +269,8 @@ class Conversation:
 
     async def await_reply(self, seconds: float | None, subscriber: bool = False) -> bool:
         """Wait for a reply or message, and tell whether there is one. A `subscriber` may wait unasked."""
+        if self.direct is not None:
+            self.leave_direct_path()
         if subscriber and not self.is_awaited:
             self.is_listening = True
         if not self._inbox:
@@ -267,6 +336,7 @@ class Conversation:
 
     async def end(self, reason: str) -> None:
         """Close the sockets, and give up all commands. What commands have set stays."""
+        self.leave_direct_path()
         if self._setup.has_breaker:
             for shard, slot in self.driver.core.status.down_shards(monotonic()):
                 watch_over(shard, slot, self._setup)
@@ -275,6 +345,7 @@ class Conversation:
 
     async def disconnect(self) -> None:
         """Give up all commands, because redis-py is closing the main socket."""
+        self.leave_direct_path()
         # If no socket is open, redis-py only cleans up after a call that has failed.
         was_open = self._owner._is_open or self.driver.has_other_shards
         state = self._owner._initial_state() if was_open else self._commands.state
@@ -290,10 +361,16 @@ class Conversation:
 
     async def restart(self, state: ConnectionState | None = None) -> None:
         """Replace the sockets and the core, whose state is another process's or may be inconsistent."""
+        self.direct = None
         await self.driver.close()
         self.driver = Driver(self._setup, self._owner, self._advance)
         self._start(state or self._commands.state)
         self._reader = 0
+
+    async def recover(self, error: BaseException) -> None:
+        """Restart after an exception that a signal handler may have raised, at any line of a call."""
+        if not (isinstance(error, redis.RedisError | UnicodeDecodeError) or self.is_listening):
+            await self.restart()
 
     def _forget(self, reason: str, state: ConnectionState) -> None:
         with self.driver.take_over_lock():
@@ -303,7 +380,7 @@ class Conversation:
 
     # ------------------------------------------------------------------ waiting
 
-    def _catch_up(self) -> None:
+    def _catch_up(self, absence: float = ABSENCE) -> None:
         """Extend the deadlines by the time that the application has been busy.
 
         For example, a Celery worker sends the pop for its next task, and reads the reply only after it has
@@ -312,7 +389,7 @@ class Conversation:
         if self._reader:
             return
         now = monotonic()
-        if now - self._left_at >= ABSENCE:
+        if now - self._left_at >= absence:
             self.driver.core.pause(self._left_at)
             self.driver.core.resume(now)
             self._connecting = 0.0

@@ -22,6 +22,8 @@ _PERCENT: Final = 0x25
 _LINE: Final = 1
 _BULK: Final = 2
 _AGGREGATE: Final = 3
+_SHORT: Final[tuple[bytes, ...]] = b"+", b":", b"_", b"$-1\r"
+"""The beginnings of the usual replies that have only one line."""
 _SHAPES: Final = bytes(
     [
         _LINE if kind in b"+-:_#,(" else _BULK if kind in b"$=!" else _AGGREGATE if kind in b"*~%>" else 0
@@ -90,6 +92,11 @@ class ReplyFramer:
         return replies
 
     @property
+    def is_empty(self) -> bool:
+        """Tell whether no reply is unfinished."""
+        return not (self._pieces or self._line)
+
+    @property
     def arriving_bytes(self) -> int:
         """A lower bound on the size of the unfinished reply."""
         return self.buffered_bytes + self._bulk_left
@@ -99,6 +106,19 @@ class ReplyFramer:
             self._pieces.append(frame)
             frame, self._pieces, self.buffered_bytes = b"".join(self._pieces), [], 0
         return ErrorReply(frame[1:-CRLF_BYTES]) if frame[0] == _MINUS else frame
+
+
+def is_one_reply(data: bytes) -> bool:
+    """Tell whether `data` is exactly one whole reply, and neither an error nor a push."""
+    after_line = len(data) - data.find(b"\r\n") - CRLF_BYTES
+    if after_line >= CRLF_BYTES and data.startswith(b"$%d\r\n" % (after_line - CRLF_BYTES)):
+        return True
+    if data.endswith(b"\r\n") and not after_line and data.startswith(_SHORT):
+        return True
+    try:
+        return ReplyFramer().feed(data) == [data] and not data.startswith(b">")
+    except ProtocolError:
+        return False
 
 
 def decode_frame(frame: Reply) -> Reply:

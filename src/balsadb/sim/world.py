@@ -44,7 +44,7 @@ from balsadb.sim.watched import Reference, WatchedMachine
 from balsadb.sim.workloads.any_command import AnyCommandClient
 from balsadb.sim.workloads.background import keep_leases, pad
 from balsadb.sim.workloads.bulk import BulkClient
-from balsadb.sim.workloads.clerks import ClerkClient
+from balsadb.sim.workloads.clerks import ClerkClient, DirectClient
 from balsadb.sim.workloads.clients import Client
 from balsadb.sim.workloads.feeds import Feeds
 from balsadb.sim.workloads.gapless import GaplessClient
@@ -67,7 +67,7 @@ LIVENESS_US = 15_000_000
 PROBE_US = 5_000
 """Minimum interval between two liveness probes of a server."""
 TYPES_CLIENTS = 3
-CLERKS = 2
+CLERKS = ClerkClient, ClerkClient, DirectClient
 DIGEST_EVERY = 16
 """State digests are compared once per this many log entries."""
 
@@ -163,9 +163,9 @@ class World:
         if self.plan.users:
             clients.append(AclClient(self, len(clients) + 1, random.Random(f"guest of {seed}")))
         self._add_types_clients()
-        for number in range(len(clients) + 1, len(clients) + 1 + CLERKS * self.plan.clerks):
+        for number, kind in enumerate(CLERKS * self.plan.clerks, len(clients) + 1):
             rng = random.Random(f"clerks of {seed} {number}")
-            clients.append(ClerkClient(self, number, rng, keys, self._rewrites))
+            clients.append(kind(self, number, rng, keys, self._rewrites))
         if self.plan.feeds:
             self.feeds = feeds = Feeds(self, seed, len(clients) + 1)
             clients += feeds.clients

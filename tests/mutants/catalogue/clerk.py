@@ -41,6 +41,17 @@ CLERK = (
         focus=LOST_REPLIES,
     ),
     mutant(
+        "a write that is taken over from the direct path gets a new sequence number",
+        "S2",
+        40,
+        (
+            "client.core.shard.direct:DirectPath.end",
+            "call.sequence = self._sequence",
+            "call.sequence = self._session.next_number()",
+        ),
+        focus=LOST_REPLIES,
+    ),
+    mutant(
         "a sequence number is acknowledged while earlier ones are pending",
         "S2",
         100,

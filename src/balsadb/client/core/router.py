@@ -28,6 +28,7 @@ from balsadb.client.core.connection.connection import Connection
 from balsadb.client.core.connection.dialect import read_rejection
 from balsadb.client.core.context import Context
 from balsadb.client.core.shard.client import ShardClient
+from balsadb.client.core.shard.direct import DirectPath
 from balsadb.client.core.spread.placement import UNSPREAD, Placement
 from balsadb.client.core.spread.whole import Whole, join_finished
 from balsadb.client.core.status import Status
@@ -102,6 +103,15 @@ class Router:
         if self._placement is None:
             return self._main.queue.submit(command, deadline, owner, ordered, once)
         return self._placement.submit(command, deadline, owner, ordered, once)
+
+    def direct_path(self, now: float) -> DirectPath | None:
+        """Return a shortcut for lone commands if the router is idle. If not, submit the command now."""
+        context = self._context
+        context.now = now
+        if self._placement is not None or self.cluster.spreads is not self._spreads:
+            return None
+        connection = self._main.idle_connection()
+        return None if connection is None or context.actions else DirectPath(context, self._main, connection)
 
     def end_wait(self, call: Call, deadline: float) -> None:
         """Make a blocking call finish as if its timeout had passed. It is not retried after `deadline`."""

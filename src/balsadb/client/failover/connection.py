@@ -11,6 +11,7 @@ from math import inf
 from typing import Any, Final
 
 from balsadb.client.core.call import Call
+from balsadb.client.core.shard.direct import DirectPath
 from balsadb.client.failover.blocking import BlockingCommands
 from balsadb.client.failover.held_call import HeldCall
 from balsadb.client.failover.pipeline import Pipeline
@@ -104,6 +105,19 @@ class FailoverConnection:
         """Take further commands, unless the connection has ended."""
         if not self.pipeline.has_ended:
             self.queued.extend(commands)
+
+    def direct_path(self, now: float) -> DirectPath | None:
+        """Return a shortcut for the commands of `direct_command`, if nothing here would affect them."""
+        if not (self.is_idle and self.pipeline.is_plain and self.transactions.open is None):
+            return None
+        return self.core.direct_path(now)
+
+    def take_over(self, path: DirectPath, now: float) -> None:
+        """End that shortcut, and await the reply to its command in flight. This precedes any other method."""
+        call = path.end(now, self.policy.timeout, self.policy.owner)
+        if call is not None:
+            self.policy.has_written = False
+            self.replies.expect(call, call.session is None)
 
     def take_ready(self) -> list[bytes]:
         """Remove and return the replies and messages that are ready."""

@@ -8,7 +8,16 @@ from typing import Final
 from balsadb.client.core.call import Call
 from balsadb.client.failover.policy import Policy
 from balsadb.client.failover.replies import Pending, Replies, Then
-from balsadb.client.failover.routes import ASK, QUICK_ASK, QUICK_READ, QUICK_WRITE, READ, WRITE, is_write_near
+from balsadb.client.failover.routes import (
+    ASK,
+    QUICK_ASK,
+    QUICK_READ,
+    QUICK_WRITE,
+    READ,
+    WRITE,
+    is_write_near,
+    route_of,
+)
 from balsadb.client.failover.state import ConnectionState
 from balsadb.client.protocol.administration import pin_for
 from balsadb.client.protocol.encoding import Command, Kind, unchecked
@@ -18,6 +27,14 @@ _READ: Final = Kind.READ
 _ONCE: Final = Kind.ONCE
 _CONFIG_OR_SCRIPT: Final = 6
 """The length of the only names of administrative commands that come here."""
+
+
+def direct_command(argv: list[bytes]) -> Command | None:
+    """Return a command for a `DirectPath`; None if it is not a quick read or write."""
+    route = route_of(argv)
+    if route == QUICK_READ:
+        return unchecked(_READ, argv)
+    return unchecked(_ONCE, argv) if route == QUICK_WRITE else None
 
 
 class Pipeline:
@@ -33,6 +50,11 @@ class Pipeline:
         """True once no more commands are taken."""
         self._caching = b""
         """An encoded CLIENT CACHING. It applies to the next command, so it is repeated in every attempt."""
+
+    @property
+    def is_plain(self) -> bool:
+        """Tell whether the next commands would run as they are, and their replies be passed on."""
+        return self.replies.shows_all and not (self.has_ended or self._caching or self.policy.is_held)
 
     def run(self, argv: list[bytes], route: int, is_lone: bool = False) -> bool:
         """Send a command that neither blocks nor changes the connection. Return False if it has to wait."""

@@ -79,6 +79,11 @@ class Replies:
         return len(self.due) < IN_FLIGHT_MAX and self.bytes < IN_FLIGHT_BYTES_MAX
 
     @property
+    def shows_all(self) -> bool:
+        """Tell whether CLIENT REPLY suppresses no further reply."""
+        return self._shows and self._shows_later
+
+    @property
     def parked_bytes(self) -> int:
         """Total size of the replies that wait for that of an earlier command, which another shard has."""
         return sum([len(pending.call.reply or b"") for pending in self.due if pending.call.done])

@@ -93,6 +93,10 @@ class SimulatedSockets:
     ) -> None:
         """`cuts` is the probability that a connection is cut after a send."""
         self.on_send: Callable[[bytes], None] = lambda _: None
+        self.intercept: Callable[[int, bytes], bool] = lambda number, data: False
+        """Sees what arrives on a connection first, and tells whether it has taken that."""
+        self.before_use: Callable[[], None] = lambda: None
+        """Called before the core gets an event or is asked for its actions."""
         self._world = world
         self._loop = loop
         self._rng = rng
@@ -127,10 +131,12 @@ class SimulatedSockets:
 
     def report(self, event: Callable[..., None], *what: object) -> None:
         """Pass an event to the core, and perform the actions that it requests."""
+        self.before_use()
         event(*what, self._loop.time())
         self._turn()
 
     def _turn(self) -> None:
+        self.before_use()
         core, now, self._is_turn_due = self._core, self._loop.time(), False
         for action in core.actions(now):
             match action:
@@ -138,7 +144,7 @@ class SimulatedSockets:
                     self._opening.add(number)
                     self._within(self._rng.choice(CONNECT_SECONDS_MAX), self._connect, number, address)
                 case Send(number, data):
-                    self._send(number, data)
+                    self.send(number, data)
                 case Close(number):
                     self._close(number, LINGER_SECONDS_MAX)
                 case Probe(number):
@@ -174,7 +180,8 @@ class SimulatedSockets:
             end.resume_reading()
             self._within(seconds_max, end.close)
 
-    def _send(self, number: int, data: bytes) -> None:
+    def send(self, number: int, data: bytes) -> None:
+        """Write to a connection, which may be cut soon after."""
         end, rng = self._ends[number], self._rng
         self.on_send(data)
         end.write(data)
@@ -211,7 +218,8 @@ class _ClientSide(asyncio.Protocol):
         self._sockets.report(self._core.connected, self._number)
 
     def data_received(self, data: bytes) -> None:
-        self._sockets.report(self._core.received, self._number, data)
+        if not self._sockets.intercept(self._number, data):
+            self._sockets.report(self._core.received, self._number, data)
 
     def connection_lost(self, error: Exception | None) -> None:
         self._sockets.report(self._core.lost, self._number, "closed")

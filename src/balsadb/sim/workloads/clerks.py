@@ -12,11 +12,13 @@ from typing import Any, TypeAlias
 
 from balsadb.client.core.call import Call
 from balsadb.client.core.router import Router
+from balsadb.client.core.shard.direct import DirectPath
 from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import transaction
 from balsadb.errors import CommandError, OutcomeUnknown, ReplyLost
 from balsadb.kv.protocol.reply import OK
 from balsadb.raft.types import NodeId
+from balsadb.resp.frames import decode_frame
 from balsadb.sim.checkers.order import check_applied_order
 from balsadb.sim.checkers.witness import Effect
 from balsadb.sim.env.client_sockets import OPTIONS, Reachable, SimulatedSockets, client_loop, draw_addresses
@@ -29,6 +31,8 @@ NAP_US_MAX = 3_000_000
 CALLS_MAX = 6
 """Maximum number of concurrent calls."""
 PATIENCE_SECONDS = (0.2, 1.0, 4.0)
+DIRECT_US = 50_000
+"""How long a reply is awaited on the direct path."""
 
 _Step: TypeAlias = tuple[Action, bytes, bytes]
 """An action with its key and its value."""
@@ -41,6 +45,11 @@ _OPERATIONS: dict[Action, Any] = {
 
 class ClerkClient:
     """An application that uses a Clerk."""
+
+    _is_like_redis_py = False
+    """Whether its core has one socket for each shard, and gives raw replies."""
+    _cuts = 0.0
+    """The probability that a connection is cut after a send."""
 
     def __init__(
         self, world: Reachable, number: int, rng: random.Random, keys: tuple[bytes, ...], rewrites: bool
@@ -57,8 +66,11 @@ class ClerkClient:
             replace(OPTIONS, sessions=rng.random() < 0.7),
             rng,
             database=int(world.plan.shards),
+            single=self._is_like_redis_py,
+            raw=self._is_like_redis_py,
         )
-        self._sockets = SimulatedSockets(world, client_loop(world, rng), rng, self._core, self._deliver)
+        loop = client_loop(world, rng)
+        self._sockets = SimulatedSockets(world, loop, rng, self._core, self._deliver, self._cuts)
         self._ordered = rng.random() < 0.7 and not world.plan.old_ports
         """True if the calls must take effect in the order submitted, which needs nodes with heartbeats."""
         self._done: list[tuple[int, Effect]] = []
@@ -161,6 +173,77 @@ class ClerkClient:
 
     def _now(self) -> float:
         return self._world.scheduler.now_us / 1e6
+
+
+class DirectClient(ClerkClient):
+    """An application that makes one call at a time, on the direct path if it may, as `balsadb.redis` does."""
+
+    _is_like_redis_py = True
+    _cuts = 0.1
+
+    def __init__(
+        self, world: Reachable, number: int, rng: random.Random, keys: tuple[bytes, ...], rewrites: bool
+    ) -> None:
+        super().__init__(world, number, rng, keys, rewrites)
+        self.answered_directly = 0
+        self.taken_over = 0
+        self._ordered = False
+        self._path: DirectPath | None = None
+        self._direct: Call | None = None  # stands for the command on that path
+        self._sockets.intercept = self._receive
+        self._sockets.before_use = self._leave_path
+
+    def _go(self) -> None:
+        if self.stopped:
+            return
+        now = self._now()
+        step = self._draw(self._rng.random())
+        action, key, value = step
+        command = _OPERATIONS[action](key, *filter(None, [value])).command
+        path = self._path or self._core.direct_path(now)
+        self._path = path
+        if path is None or not (data := path.send(command, now)):
+            self._leave_path()
+            self._submit([step])
+            self._sockets.wake()
+            return
+        call = Call(command, command.kind, now + self._rng.choice(PATIENCE_SECONDS))
+        self._direct = call
+        self._calls[call] = [step], now
+        self._sockets.send(path.number, data)
+        self._world.scheduler.after(DIRECT_US, lambda: self._sockets.wake() if call is self._direct else None)
+
+    def _receive(self, number: int, data: bytes) -> bool:
+        path = self._path
+        call = self._direct
+        if path is None or call is None or number != path.number:
+            return False
+        if path.received(data, self._now()):
+            self.answered_directly += 1
+            self._direct = None
+            call.reply = data
+            self._deliver([call])
+        else:
+            self._leave_path()
+            self._sockets.wake()
+        return True
+
+    def _leave_path(self) -> None:
+        path = self._path
+        direct = self._direct
+        self._path = None
+        self._direct = None
+        if path is None:
+            return
+        call = path.end(self._now(), 0 if direct is None else direct.deadline - path.used_at)
+        if call is not None and direct is not None:
+            self.taken_over += 1
+            self._calls[call] = self._calls.pop(direct)
+
+    def _deliver(self, finished: list[Call]) -> None:
+        for call in finished:
+            call.reply = decode_frame(call.reply)
+        super()._deliver(finished)
 
 
 _RESULTS: dict[Action, Any] = {Action.GET: bytes | None, Action.APPEND: int}

@@ -163,14 +163,20 @@ class Cursor:
         if self._candidate not in self.servers:
             self._candidate = self.servers[0]
 
+    def refresh_at(self) -> float:
+        """Return from when on the next call also asks for the members."""
+        options = self._context.options
+        return (
+            self.shard.asked_at + options.leader_interval
+            if options.prefer_leader or options.discover
+            else inf
+        )
+
     def claim_refresh(self) -> bool:
         """Tell whether this client is to ask for the members now, on behalf of all in its process."""
-        context = self._context
-        if context.now < self.shard.asked_at + context.options.leader_interval:
+        if self._context.now < self.refresh_at():
             return False
-        if not (context.options.prefer_leader or context.options.discover):
-            return False
-        self.shard.asked_at = context.now
+        self.shard.asked_at = self._context.now
         return True
 
     def refresh(self, hello: Hello, is_current: bool) -> None:

@@ -233,6 +233,16 @@ class Connection:
         framer = self._framer
         return self._parser.feed(data) if framer is None else framer.feed(data)
 
+    def heard(self, now: float) -> None:
+        """Note a reply that the frontend has taken itself."""
+        self.heard_at = now
+
+    @property
+    def is_at_rest(self) -> bool:
+        """Tell whether this is an open connection for raw replies, on which the next bytes begin one."""
+        framer = self._framer
+        return self.state is State.OPEN and not self.sent and framer is not None and framer.is_empty
+
     @property
     def arriving_bytes(self) -> int:
         """A lower bound on the size of the raw reply that has arrived in part."""

@@ -130,6 +130,20 @@ class ShardClient:
             may_ask = not (listens or connection.dialect.needs_login)
             connection.send(calls, may_ask and self.cursor.claim_refresh(), listens)
 
+    def idle_connection(self) -> Connection | None:
+        """Return the connection that would take a call at once, if it has served and nothing else goes on."""
+        connections = self.connections
+        connection = self._answering
+        if connection is None or not connection.is_at_rest or connection.is_forming or connections.listens:
+            return None
+        session = self.keeper.session
+        if self.queue.count or not (session is None or (session.id and session.is_idle)):
+            return None
+        if self._context.has_breaker and self._context.now < self.cursor.shard.down_until:
+            return None
+        connections.follow_map()
+        return connection if connections.choose() is connection and len(connections.all) == 1 else None
+
     def _take_calls(self) -> list[Call]:
         queue = self.queue
         calls = queue.take_ready() if queue.ready else []

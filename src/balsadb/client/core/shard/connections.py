@@ -51,6 +51,8 @@ class Connections:
         self.listens = False
         self.rejections: dict[Address, CommandError] = {}
         """The servers that have rejected the handshake, since one has accepted it."""
+        self.version = _NO_VERSION
+        """The version of the map that was last followed."""
         self._context = context
         self._cursor = cursor
         self._keeper = keeper
@@ -59,7 +61,6 @@ class Connections:
         self._by_number = by_number
         self._to_leader: list[Connection] = []  # those that replace the current one once they are open
         self._is_pinned = False
-        self._version = _NO_VERSION  # the version of the map that was last followed
 
     def set_listener(self, listener: Listener | None) -> None:
         """See `Router.set_listener`."""
@@ -82,14 +83,14 @@ class Connections:
     def aim(self, database: int, slot: int) -> None:
         """Go to the shard of a database and a slot with the next call."""
         if self._cursor.aim(database, slot):
-            self._version = _NO_VERSION
+            self.version = _NO_VERSION
 
     def follow_map(self) -> None:
         """Act on the map's news: change the shard, or begin to connect to a new leader in the background."""
         cursor = self._cursor
-        if not ((self.current is None and self.change_shard()) or self._version != cursor.cluster.version):
+        if not ((self.current is None and self.change_shard()) or self.version != cursor.cluster.version):
             return
-        self._version = cursor.cluster.version
+        self.version = cursor.cluster.version
         for old in self.all:
             if old.history is not None and old.history.is_over:
                 self.close(old, "the cluster was restored or replaced")
@@ -113,7 +114,7 @@ class Connections:
         if not self._cursor.change_shard():
             return False
         self._keeper.change_shard(old, self._cursor.shard)
-        self._version = _NO_VERSION
+        self.version = _NO_VERSION
         self._to_leader = []
         self._retire_current()
         for connection in self.all:
