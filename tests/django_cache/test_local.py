@@ -17,7 +17,10 @@ from balsadb.errors import UsageError
 from balsadb.redis import OutcomeUnknown, Redis
 from balsadb.redis.tracked import TrackedConnection
 from balsadb.testing import LocalCluster
+from certificates import certificates, client_tls, server_settings
 from spreads import spread_over
+
+__all__ = ["certificates"]
 
 pytestmark = pytest.mark.slow
 
@@ -305,3 +308,15 @@ def test_a_request_is_known_under_wsgi_and_asgi(make_cache, url):
 def test_a_wrong_size_is_refused(make_cache, size):
     with pytest.raises(UsageError, match="is not a size"):
         make_cache("balsadb://db1/1", local_cache=size).get("a")
+
+
+@pytest.mark.extra
+def test_all_connections_use_tls_and_the_login(make_cache, certificates, sent):
+    tls = client_tls(certificates)
+    files = {"ssl_ca_certs": tls.ca, "ssl_certfile": tls.cert, "ssl_keyfile": tls.key}
+    with LocalCluster(nodes=1, settings=server_settings(certificates), password="s3cret", tls=tls) as cluster:
+        cache = make_cache(f"balsadbs://:s3cret@{cluster.servers[0]}/1", local_cache="1mb", **files)
+        cache.set("a", 1)
+        with request():
+            assert keep(cache, "a") == 1
+        assert sent.count("MGET") == 1
