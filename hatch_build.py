@@ -78,6 +78,7 @@ HOT = (
     "server/clients/net/heartbeats.py",
     "server/clients/net/input_buffer.py",
     "server/clients/net/memory_limit.py",
+    "server/clients/net/quick_answers.py",
     "server/clients/net/registry.py",
     "server/clients/net/reply_queue.py",
     "server/clients/net/reply_weight.py",

@@ -82,7 +82,7 @@ def gave_up(outcome: Outcome) -> bool:
 def failures(seeds: Iterable[int], focus: Mapping[str, float | bool]) -> Iterator[Outcome]:
     """Run seeds with some fields of the fault plan fixed, and yield what fails."""
     for seed in seeds:
-        plan = structs.replace(draw(random.Random(seed)), **{**RARE_CLIENTS, **focus})
+        plan = structs.replace(draw(random.Random(seed), lease_clients=0.0), **{**RARE_CLIENTS, **focus})
         outcome, _ = run_seed(seed, plan)
         if outcome.kind is not Kind.PASSED:
             yield outcome

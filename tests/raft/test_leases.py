@@ -8,6 +8,7 @@ from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.messages import Heartbeat, RoundAck, TimeoutNow, VoteRequest
 from balsadb.raft.node import Role
 from balsadb.raft.options import LEASE_MS
+from balsadb.raft.reads import want_lease
 from balsadb.raft.types import EntryKind
 
 OPTIONS = structs.replace(FAST, lease_ms=LEASE_MS)
@@ -33,6 +34,44 @@ def reads_at_once(cluster):
     context = cluster.read(1)
     cluster.pump(cluster.servers[1])
     return cluster.read_result(1, context) is not None
+
+
+def asked(size=3, old=()):
+    """Return a cluster without `read-leases`, in which a client that allows leases has read at node 1."""
+    cluster = Cluster(size, options=OPTIONS)
+    cluster.elect(1)
+    cluster.tick(FAST.heartbeat_ticks)
+    assert not want_lease(cluster.node(1).core)
+    cluster.read(1)
+    cluster.pump(cluster.servers[1])
+    for _ in range(len(cluster.network)):
+        message = cluster.network.pop()
+        is_ignored = isinstance(message, Heartbeat) and message.target in old
+        cluster.deliver(structs.replace(message, asks_promise=False) if is_ignored else message)
+    cluster.settle()
+    return cluster
+
+
+def test_a_lease_that_a_client_asked_for_confirms_no_read_of_another():
+    cluster = asked()
+    assert want_lease(cluster.node(1).core)
+    assert not reads_at_once(cluster)
+
+
+@pytest.mark.parametrize(("old", "has_lease"), [((2,), True), ((2, 3), False)])
+def test_a_follower_that_ignores_the_request_for_a_promise_does_not_count(old, has_lease):
+    assert want_lease(asked(old=old).node(1).core) is has_lease
+
+
+def test_nobody_promises_once_the_clients_that_asked_have_stopped_reading():
+    cluster = asked()
+    cluster.tick(LEASE_TICKS)
+    cluster.sent.clear()
+    cluster.read(1)
+    cluster.tick(FAST.heartbeat_ticks)
+    acks = [message for message in cluster.sent if isinstance(message, RoundAck)]
+    assert acks
+    assert not any(ack.promises for ack in acks)
 
 
 def test_a_read_under_a_lease_needs_no_message():

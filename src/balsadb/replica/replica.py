@@ -30,6 +30,7 @@ from balsadb.replica.messages import ApplyReport, KeyUses, PeerMessage, Subscrib
 from balsadb.replica.pipeline import Pipeline
 from balsadb.replica.raft_output import RaftOutput
 from balsadb.replica.reads.long_reads import LongReads
+from balsadb.replica.reads.quick_reads import QuickReads
 from balsadb.replica.reads.read_job import ReadContext
 from balsadb.replica.reads.runner import ReadRunner
 from balsadb.replica.recovery.checksums import Checksums
@@ -141,6 +142,7 @@ class Replica:
         self._intake = Intake(
             node, machine, status, options, self._deadlines, queues, membership, self.contact, repair, room
         )
+        self.quick_reads = QuickReads(node, machine, turn, self._intake)
         self.pipeline = Pipeline(
             node,
             machine,

@@ -70,6 +70,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Wall clock jumps per minute, of up to an hour in either direction."""
     leases: bool = False
     """Turns `read-leases` on."""
+    lease_clients: bool = False
+    """Some clients ask for read leases, and a leader answers their lone reads at once."""
     lease_switches: float = 0.0
     """Times per minute that `read-leases` is turned off, and soon on again."""
     ambushes: float = 0.0
@@ -151,8 +153,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     cluster_id: str = "cluster of the simulator"
 
 
-def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
-    """Return a random fault plan."""
+def draw(rng: random.Random, nodes: int | None = None, lease_clients: float = 0.3) -> FaultPlan:
+    """Return a random fault plan. `lease_clients` is the probability that some clients ask for leases."""
 
     def some(strengths: tuple[float, ...]) -> float:
         return rng.choice(strengths) if rng.random() < 0.5 else 0.0
@@ -226,7 +228,14 @@ def draw(rng: random.Random, nodes: int | None = None) -> FaultPlan:
         long_reads=long_reads,
         scaled_limits=True,
     )
-    return _with_leases(plan, aside) if aside.random() < 0.2 else plan
+    has_setting = aside.random() < 0.2
+    leased = _with_leases(plan, aside)
+    if aside.random() < lease_clients:
+        switches = leased.lease_switches if has_setting else 0.0
+        return msgspec.structs.replace(
+            leased, leases=has_setting, lease_switches=switches, lease_clients=True
+        )
+    return leased if has_setting else plan
 
 
 def _with_leases(plan: FaultPlan, rng: random.Random) -> FaultPlan:

@@ -210,7 +210,7 @@ class World:
             client.begin()
         if self.plan.padding_bytes:
             pad(self, self._rng)
-        if self.plan.leases:
+        if self.plan.leases or self.plan.lease_clients:
             keep_leases(self, self._rng)
 
     def run(self) -> None:
@@ -387,7 +387,7 @@ class World:
             check_bounds(node)
         if self.log_checker.stepped(node):
             self.note(f"server {node.id} leads term {node.term}", node.id)
-        if self.plan.leases and node.role is Role.LEADER:
+        if (self.plan.leases or self.plan.lease_clients) and node.role is Role.LEADER:
             clocks = [(core, self.servers[core.id].monotonic_ms()) for core in self._cores()]
             check_leases(self.log_checker.newest_term, clocks)
         if self._probed is not None and self.scheduler.now_us >= self._probed.get(server.id, 0) + PROBE_US:

@@ -2,6 +2,9 @@
 
 from mutants.catalogue.mutant import LEASES, mutant, scripted
 
+ASKED = {**LEASES, "leases": False, "lease_clients": True}
+"""Only some clients allow leases."""
+
 LEASE_BUGS = (
     mutant(
         "a lease never ends",
@@ -69,6 +72,42 @@ LEASE_BUGS = (
         200,
         ("raft.replication:handle_round_ack", "if message.promises:", "if True:"),
         focus={**LEASES, "lease_switches": 300.0, "ambushes": 1.0},
+    ),
+    mutant(
+        "a follower does not keep a promise that it was asked for",
+        "R7",
+        50,
+        (
+            "raft.following:flush",
+            "core.promise.make(core.steady_ms)",
+            "core.promise.leases_on and core.promise.make(core.steady_ms)",
+        ),
+        focus=ASKED,
+    ),
+    mutant(
+        "a lease confirms a batch in which only some reads allow it",
+        "R7",
+        50,
+        ("replica.reads.read_index:Reads._ask", "allowing == len(requests)", "True"),
+        focus=ASKED,
+    ),
+    mutant(
+        "a lease also confirms older reads that wait for a round",
+        "R7",
+        50,
+        ("replica.reads.read_index:Reads._ask", "not (asked or is_probe)", "not is_probe"),
+        focus=ASKED,
+    ),
+    mutant(
+        "a quick read trusts a lease that has ended",
+        "R7",
+        50,
+        (
+            "replica.reads.quick_reads:QuickReads.answer",
+            "leader.lease.is_fresh(now_ms, self._lease_ms)",
+            "leader.lease.until_ms",
+        ),
+        focus={**ASKED, "election_ticks": 50, "partitions": 120.0, "coups": 120.0},
     ),
     scripted(
         "a lease outlives a change of the members",

@@ -26,7 +26,7 @@ from balsadb.replica.requests.refusals import (
     TOO_OLD,
     UNKNOWN,
 )
-from balsadb.replica.requests.request import Request, RequestKind
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.replica.space.room import CHECKED_BYTES, Room
 from balsadb.replica.writes.levels import NEEDED_MAX
 
@@ -91,6 +91,16 @@ class Intake:
             self._dispatch(request)
         else:
             order.backlog.append(request)
+
+    def lets_read(self, order: ConnectionOrder, database: int, now_ms: int) -> bool:
+        """Tell whether a new read would neither be refused by `_dispatch`, nor wait for anything but Raft."""
+        if order.in_flight or order.backlog or order.refused_from or not self._status.is_usable:
+            return False
+        if self._membership.outside is not None or self._repair.refusal is not None:
+            return False
+        if self._status.loading or self._contact.cut_off:
+            return False
+        return not (self._shards.diverts and self._shards.stops(database, now_ms))
 
     def pass_on(self, disk_idle: bool) -> None:
         """Pass the queued requests to Raft, and answer those whose wait is over."""

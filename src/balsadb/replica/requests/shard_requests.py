@@ -118,6 +118,13 @@ class ShardRequests(RequestQueue):
         """The error for all requests, if other nodes have taken over this one's databases."""
         return ABANDONED if self.is_abandoned else HOME_REPLACED if self.is_home_replaced else None
 
+    def stops(self, database: int, now_ms: int) -> bool:
+        """Tell whether the requests for a database are refused or have to wait."""
+        return self.refusal is not None or self._holds(database, now_ms)
+
+    def _holds(self, database: int, now_ms: int) -> bool:
+        return self.held >> database & 1 != 0 or 0 < self._checked_until_ms < now_ms
+
     def takes(self, request: Request, now_ms: int) -> bool:
         """Keep a new request that is `held` or for another shard, or answer it with `refusal`."""
         refusal = self.refusal
@@ -125,7 +132,7 @@ class ShardRequests(RequestQueue):
             self._requests.refuse(request, refusal)
             return True
         database = database_of(request)
-        if self.held >> database & 1 or 0 < self._checked_until_ms < now_ms:
+        if self._holds(database, now_ms):
             self._fenced.append(request)
         elif is_for_relay(request) and self.ownership.relayed >> database & 1:
             if self.relayed.add(request):

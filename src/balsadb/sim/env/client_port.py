@@ -14,6 +14,7 @@ from typing import cast
 
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.reply import Reply
+from balsadb.replica.reads.quick_reads import DECLINED
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import ConnectionOrder, Request
 from balsadb.resp.encode import encode_reply
@@ -107,7 +108,18 @@ class ClientPort(asyncio.Protocol):
         if self.state.tag and self._replies.blocking and not data.strip(b"\n"):
             self._end_wait()
         self._backlog += self._parser.feed(data)
+        if self.state.allows_leases and len(self._backlog) == 1 and not self._replies.items:
+            self._answer_at_once()
         self._advance()
+
+    def _answer_at_once(self) -> None:
+        command = self._dispatcher.as_quick_read(self._backlog[0])
+        if command is not None:
+            now_ms = self._server.monotonic_ms()
+            reply = self._replica.quick_reads.answer(self._order, command, self.state.database, now_ms)
+            if reply is not DECLINED:
+                self._backlog.clear()
+                self._transport.write(encode_reply(reply, False))
 
     def answered(self, request: Request) -> None:
         """Send the replies that are ready once this turn has ended."""
@@ -152,6 +164,7 @@ class ClientPort(asyncio.Protocol):
 
     def _submit(self, group: CommandGroup) -> None:
         literals = self._replies.add_leading(group.literals)
+        self._order.allows_leases = self.state.allows_leases
         if group.answers:
             request = group.request(self._order, False)
             request.literals, request.context = literals, False

@@ -40,11 +40,15 @@ def keep_leases(world: Stage, rng: random.Random) -> None:
     if world.healthy:
         return
     for node in world.leaders:
-        _submit(world.servers[node], RequestKind.READ, [b"DBSIZE"], 1)
+        _submit(world.servers[node], RequestKind.READ, [b"DBSIZE"], 1, world.plan.lease_clients)
     world.scheduler.after(rng.randrange(LEASE_READ_US_MAX), keep_leases, world, rng)
 
 
-def _submit(server: ServerView, kind: RequestKind, argv: list[bytes], size: int) -> None:
+def _submit(
+    server: ServerView, kind: RequestKind, argv: list[bytes], size: int, allows_leases: bool = False
+) -> None:
     if server.replica is not None:
-        server.replica.submit(Request(ConnectionOrder(None), kind, [argv], [], 1, size))
+        order = ConnectionOrder(None)
+        order.allows_leases = allows_leases
+        server.replica.submit(Request(order, kind, [argv], [], 1, size))
         server.wake()

@@ -63,7 +63,9 @@ class ClerkClient:
         self._rewrites = rewrites
         self._core = Router(
             draw_addresses(world, rng),
-            replace(OPTIONS, sessions=rng.random() < 0.7),
+            replace(
+                OPTIONS, sessions=rng.random() < 0.7, read_leases=world.plan.lease_clients and number % 2 == 1
+            ),
             rng,
             database=int(world.plan.shards),
             single=self._is_like_redis_py,

@@ -11,7 +11,9 @@ import random
 
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
 from balsadb.raft.types import NodeId
+from balsadb.replica.reads.quick_reads import DECLINED
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
+from balsadb.sim.checkers.leases import RoundWatch
 from balsadb.sim.checkers.order import OrderChecker
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
@@ -26,12 +28,14 @@ DEFINITE = (b"CLUSTERDOWN", b"TRYAGAIN", b"LOADING")
 class _Call:
     """The operations of a request in flight, and when it was sent."""
 
-    __slots__ = ("called", "operations")
+    __slots__ = ("called", "operations", "round")
 
     def __init__(self, operations: list[tuple[Action, bytes, bytes]], called: float) -> None:
         self.operations = operations
         """(action, key, argument) in the order of the replies."""
         self.called = called
+        self.round: RoundWatch | None = None
+        """Set for a read that no lease may confirm."""
 
 
 class Client:
@@ -87,6 +91,7 @@ class Client:
             server = self._rng.choice(alive)
             self._server, self._boot = server.id, server.starts
             self._order = ConnectionOrder(self)
+            self._order.allows_leases = self._world.plan.lease_clients and self.number % 2 == 1
             self._checker.reconnected()
         return True
 
@@ -127,9 +132,26 @@ class Client:
             request = Request(self._order, RequestKind.READ, commands, [], len(commands), size)
         for action, key, argument in operations:
             self._checker.sent(action, key, argument)
-        self._in_flight.append((request, _Call(operations, self._now())))
-        replica.submit(request)
-        self._world.servers[self._server].wake()
+        plan = self._world.plan
+        call = _Call(operations, self._now())
+        if plan.lease_clients and not (writes or self._order.allows_leases or plan.leases or plan.changes):
+            call.round = RoundWatch(replica.node.core)
+        is_lone_read = not (writes or self._in_flight)
+        self._in_flight.append((request, call))
+        if not (is_lone_read and plan.lease_clients and self._read_at_once(request)):
+            replica.submit(request)
+            self._world.servers[self._server].wake()
+
+    def _read_at_once(self, request: Request) -> bool:
+        """Try the leader's short way, as a connection does. Return False if it declines."""
+        server = self._world.servers[self._server]
+        if server.replica is None or server.paused:
+            return False
+        reply = server.replica.quick_reads.answer(self._order, request.commands[0], 0, server.monotonic_ms())
+        if reply is not DECLINED:
+            request.replies = [reply]
+            self._world.scheduler.after(1, self.answered, request)
+        return reply is not DECLINED
 
     def _now(self) -> float:
         return self._world.scheduler.now_us / 1e6
@@ -146,6 +168,8 @@ class Client:
         while self._in_flight and self._in_flight[0][0].replies is not None:
             first, call = self._in_flight.pop(0)
             assert first.replies is not None
+            if call.round is not None and not isinstance(first.replies[0], ErrorReply):
+                call.round.check()
             for (action, key, argument), reply in zip(call.operations, first.replies, strict=True):
                 self._note(action, key, argument, reply, call.called)
                 self._checker.answered(action, key, argument, reply)

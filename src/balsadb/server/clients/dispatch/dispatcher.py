@@ -43,6 +43,7 @@ _READ: Final = RequestKind.READ
 _STALE_READ: Final = RequestKind.STALE_READ
 _DEFAULT: Final = DEFAULT
 _ONCE: Final = COMMANDS[b"ONCE"]
+_QUICK_ARGUMENTS_MAX: Final = 64
 
 _ONLY_LISTENING: Final = (
     b"ERR Can't execute '%b': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed "
@@ -157,6 +158,27 @@ class Dispatcher:
         if self._asker is not None:
             request.commands = prefixed(self._prefix, commands)
         return request
+
+    def as_quick_read(self, argv: list[bytes]) -> list[bytes] | None:
+        """Return a permitted quick read as the state machine takes it. For others, only return None."""
+        state = self._state
+        handling = handling_of(argv)
+        if handling is None or not handling.is_quick or not handling.least <= len(argv) <= handling.most:
+            return None
+        if self.transactions.current is not None or state.subscribed or state.replies is not _ALL:
+            return None
+        if len(argv) > _QUICK_ARGUMENTS_MAX or (state.tracking is not None and state.tracking.caching):
+            return None
+        if self._permits is not None and not self._permits([argv]):
+            return None
+        if state.database != self._database:
+            self._update_tags()
+        return argv if self._asker is None else self._prefix + argv
+
+    def count_quick_read(self, argv: list[bytes]) -> None:
+        """Count a command that was answered without a request."""
+        self._state.last_command = argv[0]
+        self._count(handling_of(argv), 1)
 
     def dispatch(self, commands: list[list[bytes]], user: bytes = _DEFAULT, born: int = 0) -> CommandGroup:
         """Make a group from the start of a non-empty command list; its `taken` says how many it consumed.

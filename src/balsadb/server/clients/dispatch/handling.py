@@ -14,7 +14,17 @@ from balsadb.replica.requests.request import RequestKind
 class Handling:
     """What the dispatcher needs to know about a command, or about a ONCE with a certain command inside."""
 
-    __slots__ = ("command", "inner", "is_data", "is_queued", "kind", "least", "may_be_relayed", "most")
+    __slots__ = (
+        "command",
+        "inner",
+        "is_data",
+        "is_queued",
+        "is_quick",
+        "kind",
+        "least",
+        "may_be_relayed",
+        "most",
+    )
 
     def __init__(self, command: Command, inner: Command | None = None) -> None:
         self.command = command
@@ -30,6 +40,8 @@ class Handling:
         self.may_be_relayed = command.name == b"PUBLISH"
         self.is_data = command.kind in (Kind.READ, Kind.WRITE) and _is_data(inner or command)
         """True for a data command: a read or write that goes to the replica as it is."""
+        self.is_quick = self.is_data and command.kind is Kind.READ and command.is_fast
+        """True for a read that the leader may answer at once."""
 
 
 def _is_data(command: Command) -> bool:

@@ -83,7 +83,7 @@ class Client:
         """Dispatch the commands that were parsed in this client's time slices."""
         raise NotImplementedError
 
-    def push(self, data: bytes) -> None:
+    def push(self, data: bytes, changes: tuple[int, int] | None = None) -> None:
         """Queue a push message after the client's earlier replies."""
         raise NotImplementedError
 

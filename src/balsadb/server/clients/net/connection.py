@@ -36,6 +36,7 @@ from balsadb.server.clients.net.flow_control import (
     FlowControl,
 )
 from balsadb.server.clients.net.observers import observe
+from balsadb.server.clients.net.quick_answers import answer_at_once
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.clients.net.reply_queue import OUTPUT_BYTES_HIGH, ReplyQueue
 from balsadb.server.clients.net.reply_weight import unread_bytes
@@ -270,6 +271,13 @@ class ClientConnection(Client):
         registry = self._registry
         incoming = self._input
         if (
+            (self.state.allows_leases or registry.has_leases)
+            and len(commands) == 1
+            and self._flow.is_idle()
+            and answer_at_once(registry, self, self._dispatcher, self._order, commands[0])
+        ):
+            return
+        if (
             self._replies.awaited is not None
             or incoming.backlog
             or registry.monitors.clients
@@ -420,9 +428,9 @@ class ClientConnection(Client):
 
     # ------------------------------------------------------------------ output
 
-    def push(self, data: bytes) -> None:
-        """Queue a push message after the client's earlier replies."""
-        self._replies.push(data)
+    def push(self, data: bytes, changes: tuple[int, int] | None = None) -> None:
+        """Queue a push message after the client's earlier replies, but for those that reflect `changes`."""
+        self._replies.push(data, changes)
         stall = self._flow.stall
         if stall is not None:
             stall.queued_bytes += len(data)

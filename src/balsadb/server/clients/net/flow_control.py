@@ -106,6 +106,13 @@ class FlowControl:
         self.closing = False
         """True when the connection closes as soon as all queued replies are written."""
 
+    def is_idle(self) -> bool:
+        """Tell whether nothing is pending: no input, not even its end, and no reply or push."""
+        incoming = self._input
+        if self._replies.items or self.stall is not None or self.reading_paused or self.closing:
+            return False
+        return incoming.parser.at_boundary and not (incoming.pending or incoming.eof)
+
     def has_unanswered(self) -> bool:
         """Tell whether the client has sent anything that is still to be answered."""
         if self._replies.items or not self._input.parser.at_boundary or self._input.pending:

@@ -39,7 +39,7 @@ from balsadb.server.clients.services.read_barrier import ReadBarrier
 from balsadb.server.clients.services.slow_log import SlowLog
 from balsadb.server.clients.services.subscriber_counts import STEP_SECONDS, SubscriberCounts
 from balsadb.server.clients.services.subscriptions import Subscriptions
-from balsadb.server.clients.services.tracking import Tracking
+from balsadb.server.clients.services.tracking import Changes, Tracking
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.periodic import Periodic
@@ -89,7 +89,7 @@ class ClientRegistry:
         self.counts = CommandCounts()
         self._driver = driver
         self.replica: Replica = driver.replica
-        self._clock = clock
+        self.clock = clock
         self._connections: dict[int, Client] = {}
         self.scheduler = Scheduler(driver)
         self.buffers = ClientMemoryLimit(self._connections, self.scheduler)
@@ -111,7 +111,7 @@ class ClientRegistry:
             "reporting subscribers", STEP_SECONDS, self.subscribers.step, self.subscribers.is_settled
         )
         driver.on_subscribers = self.subscribers.take
-        self.tracking = Tracking(self._push, self._find, self._may_see, self.replica.track)
+        self.tracking = Tracking(self._push, self._find, self._may_see, self.replica.track, self._push)
         driver.on_touched = self.tracking.tell
         self.monitors = Monitors(self._push, self._may_hear, self.may_run, clock.wall_us)
         self.key_frequency = KeyFrequency()
@@ -120,6 +120,8 @@ class ClientRegistry:
         self.slow_log: SlowLog = SlowLog(clock.wall_ms, self.replica.time_commands)
         self.acl_log = AclLog(clock.wall_ms, describe)
         self.pause = Pause(self.replica, clock.monotonic_ms)
+        self.has_leases = False
+        """The setting `read-leases`, as of the last answered request."""
         driver.clients = self
         driver.ticker.needs_turns = lambda: self.pause.active or self.scheduler.has_clients
 
@@ -169,7 +171,7 @@ class ClientRegistry:
         If the read fails, `done` gets the error reply instead.
         """
         barrier = ReadBarrier(done)
-        self.replica.submit(barrier.request, self._clock.monotonic_ms())
+        self.replica.submit(barrier.request, self.clock.monotonic_ms())
         self._driver.wake()
 
     def opened(self, connection: Client) -> bool:
@@ -187,16 +189,16 @@ class ClientRegistry:
             self.connections_received,
             address,
             local_address=sockets.local(transport) or "",
-            created_ms=self._clock.wall_ms(),
+            created_ms=self.clock.wall_ms(),
         )
-        connection.state.opened_ms = self._clock.monotonic_ms()
+        connection.state.opened_ms = self.clock.monotonic_ms()
         self._connections[self.connections_received] = connection
         return True
 
     def introduce(self, client: ClientState, transport: asyncio.Transport) -> None:
         """Fill in what ACL LOG shows of a connection that has not logged in."""
         client.address, client.local_address = sockets.remote(transport) or "", sockets.local(transport) or ""
-        client.last_command_ms = self._clock.wall_ms()
+        client.last_command_ms = self.clock.wall_ms()
         client.created_ms = client.created_ms or client.last_command_ms
 
     def deny_login(self, client: ClientState, login: Login) -> None:
@@ -228,7 +230,7 @@ class ClientRegistry:
         now_ms = 0
         if self._time_due:  # read the clock only once per turn: the replica remembers the time
             self._time_due = False
-            now_ms = self._clock.monotonic_ms()
+            now_ms = self.clock.monotonic_ms()
         if not (self.pause.active and self.pause.takes(request)):
             self.replica.submit(request, now_ms)
         if self.replica.requests.held_bytes > HELD_BYTES_HIGH:  # `Scheduler.overloaded`, inlined for speed
@@ -280,11 +282,11 @@ class ClientRegistry:
         """Return whether the ACL lets a client see a key's name in a BCAST invalidation."""
         return self.may_run(client, [b"EXISTS", key])
 
-    def _push(self, client: ClientState, data: bytes) -> None:
-        """Send a client a push message."""
+    def _push(self, client: ClientState, data: bytes, changes: Changes | None = None) -> None:
+        """Send a client a push message, which may be the invalidation of `changes`."""
         connection = self._connections.get(client.id)
         if connection is not None:
-            connection.push(data)
+            connection.push(data, changes)
 
     def publish(self, messages: Sequence[Publication]) -> None:
         """Deliver Pub/Sub messages, and count their receivers."""
@@ -354,7 +356,9 @@ class ClientRegistry:
 
     def finished(self, requests: list[Request]) -> None:
         """Schedule a flush for the connections whose requests were answered in this turn."""
-        policies = self.replica.view.settings.memory.policies
+        settings = self.replica.view.settings
+        self.has_leases = settings.read_leases
+        policies = settings.memory.policies
         if policies != self._policies:
             self._policies = policies
             self.key_frequency.choose(policies)

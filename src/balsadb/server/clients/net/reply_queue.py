@@ -37,6 +37,15 @@ def _early_replies(request: Request) -> list[Reply]:
     return progress.replies[: request.answers - 1]
 
 
+def _reflects(request: Request, index: int) -> bool:
+    """Tell whether a request of a RESP3 client only reads, and on no state before a log index."""
+    if request.kind is not RequestKind.READ or request.context is not True:
+        return False
+    if request.progress is not None and request.progress.replies:
+        return False
+    return request.seen_index >= index if request.seen_index else request.replies is None
+
+
 def _take_literals(literals: list[tuple[int, bytes]], cursor: int, parts: list[bytes]) -> int:
     """Move the local replies that follow the first `cursor` replies to `parts`; return their size."""
     size = 0
@@ -56,6 +65,7 @@ class ReplyQueue:
         "_announced",
         "_counts",
         "_cursor",
+        "_passed",
         "_pieces",
         "_view",
         "awaited",
@@ -76,6 +86,8 @@ class ReplyQueue:
         """How many replies of the first request are already encoded."""
         self._pieces: Iterator[bytes] | None = None
         """The rest of the reply at `_cursor`, if it is long and partly sent."""
+        self._passed = 0
+        """How many items no later invalidation can overtake, so that a long queue is searched only once."""
         self.unanswered = 0
         """Number of commands that went to the replica and whose replies are not encoded yet."""
         self.taken_bytes = 0
@@ -117,18 +129,42 @@ class ReplyQueue:
         self.items.append(request)
         self.unanswered += 1
 
-    def push(self, data: bytes) -> None:
+    def push(self, data: bytes, changes: tuple[int, int] | None = None) -> None:
         """Queue a push message, ahead of the reply to a command that is still blocked.
 
         Overtaking that reply is safe: the blocked command has read nothing yet, so its reply can't hold data
         that is older than the message.
+
+        An invalidation comes with `changes`, the log indexes of its first and last change. It precedes the
+        replies to the reads that have seen a change, or will. So such a reply tells the client that it has
+        got the invalidations of all earlier writes. It also follows the replies that have missed a change.
         """
         items = self.items
+        if changes is not None and self.unanswered:
+            place = self._passed = self._find_read(self._passed, changes[0])
+            if place < len(items):
+                later = self._find_read(place, changes[1])
+                items.insert(place, data)
+                if later == place:
+                    return
+                if later + 1 < len(items):
+                    items.insert(later + 1, data)
+                    return
         last = items[-1] if items else None
         if isinstance(last, Request) and last.waits and last.replies is None:
             items.insert(len(items) - 1, data)
         else:
             items.append(data)
+
+    def _find_read(self, start: int, index: int) -> int:
+        """Return the place of the first read from `start` on whose replies all reflect a log index."""
+        items = self.items
+        is_begun = self._cursor > 0 or self._pieces is not None
+        for place in range(max(start, int(is_begun)), len(items)):
+            item = items[place]
+            if isinstance(item, Request) and _reflects(item, index):
+                return place
+        return len(items)
 
     def may_interject(self, heartbeat: bytes) -> bool:
         """Tell whether a heartbeat may be sent now: between two replies, and after the reply to HEARTBEAT."""
@@ -169,6 +205,7 @@ class ReplyQueue:
             items.clear()
         else:
             del items[:taken]
+        self._passed = 0
         self.taken_bytes += size
         return size
 

@@ -81,11 +81,11 @@ class SlowLog:
         while len(self.entries) > min(entries_max, ENTRIES_LIMIT):
             self.entries.pop()
 
-    def look(self, answered: Sequence[Request] = ()) -> None:
-        """Log this turn's slow commands, using the requests in `answered` to find each command's client."""
+    def look(self, answered: Sequence[Request] = (), sender: ClientState | None = None) -> None:
+        """Log the new slow commands. Their client is found by the requests in `answered`, or is `sender`."""
         slow, self.stopwatch.slow = self.stopwatch.slow, []
         # Match commands by object identity, because several clients may have sent equal commands.
-        senders: dict[int, ClientState | None] = {id(argv): None for argv, _ in slow}
+        senders: dict[int, ClientState | None] = {id(argv): sender for argv, _ in slow}
         # The commands of an EXEC.READ are copies, so they are matched by value.
         wrapped: dict[tuple[bytes, ...], ClientState] = {}
         for request in answered:
@@ -98,8 +98,8 @@ class SlowLog:
                         wrapped[tuple(inner)] = request.order.owner.state
         for argv, took_ns in slow:
             self.latency.add(COMMAND, took_ns / 1e9)
-            if (sender := senders[id(argv)] or (wrapped.get(tuple(argv)) if wrapped else None)) is not None:
-                self.add(sender, argv, took_ns)
+            if (client := senders[id(argv)] or (wrapped.get(tuple(argv)) if wrapped else None)) is not None:
+                self.add(client, argv, took_ns)
 
     def add(self, client: ClientState, argv: list[bytes], took_ns: int) -> None:
         """Log a client's command if it reached the threshold."""

@@ -9,7 +9,7 @@ is read again. With BCAST a client gets invalidations for all keys with its pref
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final
+from typing import Final, TypeAlias
 
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
@@ -31,6 +31,9 @@ READER_BYTES: Final = 48
 """Memory for each client that has read a tracked key."""
 CHANNEL: Final = b"__redis__:invalidate"
 
+Changes: TypeAlias = tuple[Index, Index]
+"""The log indexes of the first and the last change that an invalidation is for."""
+
 
 class Tracking:
     """The tracking table of one node."""
@@ -41,12 +44,14 @@ class Tracking:
         find: Callable[[int], ClientState | None],
         may_see: Callable[[ClientState, bytes], bool],
         switch: Callable[[bool], None],
+        deliver_early: Callable[[ClientState, bytes, Changes], None] | None = None,
     ) -> None:
         """`deliver` sends bytes to a client, and `find` returns a client by its ID.
 
         `may_see` checks a client's ACL permission for a key. `switch` tells the replica whether to report
-        changed keys.
+        changed keys. `deliver_early` sends an invalidation ahead of the replies that reflect its changes.
         """
+        self._deliver_early = deliver_early
         self._deliver, self._find, self._may_see, self._switch = deliver, find, may_see, switch
         self._trackers: dict[TrackingState, None] = {}
         self._readers: dict[bytes, dict[TrackingState, Index]] = {}
@@ -126,14 +131,23 @@ class Tracking:
                     self._send(tracker, [key])
                 continue
             for key in keys_read(request):
-                readers = self._readers.get(key)
-                if readers is None:
-                    readers = self._readers[key] = {}
-                    self._bytes += KEY_BYTES + len(key)
-                if tracker not in readers:
-                    self._bytes += READER_BYTES
-                readers[tracker] = request.seen_index
+                self._add(tracker, key, request.seen_index)
         self._trim()
+
+    def remember_read(self, tracker: TrackingState, argv: list[bytes], index: Index) -> None:
+        """Track the keys of a read that was answered without a request, at a log index."""
+        for key in _keys_of(argv):
+            self._add(tracker, key, index)
+        self._trim()
+
+    def _add(self, tracker: TrackingState, key: bytes, index: Index) -> None:
+        readers = self._readers.get(key)
+        if readers is None:
+            readers = self._readers[key] = {}
+            self._bytes += KEY_BYTES + len(key)
+        if tracker not in readers:
+            self._bytes += READER_BYTES
+        readers[tracker] = index
 
     def _trim(self) -> None:
         """Evict the oldest keys while the table is over its limits, and send invalidations for them."""
@@ -150,15 +164,15 @@ class Tracking:
 
     def tell(self, touched: Sequence[Touched]) -> None:
         """Send the invalidations for changed keys."""
+        if self._prefixes:
+            self._broadcast(touched)
         for one in touched:
             if one.key is None:
                 self._forget_keys()
                 for tracker in list(self._trackers):
-                    self._send(tracker, None)
+                    self._send(tracker, None, (one.index, one.index))
             elif one.key in self._readers:
                 self._invalidate(one.key, one)
-        if self._prefixes:
-            self._broadcast(touched)
 
     def _invalidate(self, key: bytes, change: Touched) -> None:
         readers = self._readers[key]
@@ -168,7 +182,7 @@ class Tracking:
             del readers[tracker]
             self._bytes -= READER_BYTES
             if not (tracker.ended or (tracker.no_loop and _writer(change) is tracker.client)):
-                self._send(tracker, [key])
+                self._send(tracker, [key], (change.index, change.index))
         if not readers:
             self._forget(key)
 
@@ -185,9 +199,11 @@ class Tracking:
                 client = tracker.client
                 own = [key for key in keys if not (tracker.no_loop and writers[key] is client)]
                 if seen := [key for key in own if self._may_see(client, key)]:
-                    self._send(tracker, seen)
+                    self._send(tracker, seen, (touched[0].index, touched[-1].index))
 
-    def _send(self, tracker: TrackingState, keys: Sequence[bytes] | None) -> None:
+    def _send(
+        self, tracker: TrackingState, keys: Sequence[bytes] | None, changes: Changes | None = None
+    ) -> None:
         """Send a client an invalidation of `keys`; None means all keys."""
         target: ClientState | None = tracker.client
         if tracker.redirect:
@@ -200,7 +216,11 @@ class Tracking:
             return
         content: Reply = None if keys is None else list(keys)
         if target.resp3:
-            self._deliver(target, encode_reply(Push([b"invalidate", content]), True))
+            data = encode_reply(Push([b"invalidate", content]), True)
+            if changes is None or self._deliver_early is None:
+                self._deliver(target, data)
+            else:
+                self._deliver_early(target, data, changes)
         elif tracker.redirect and any(target.subscribed.values()):
             self._deliver(target, encode_reply(Push([b"message", CHANNEL, content]), False))
 
@@ -216,10 +236,13 @@ def _writer(change: Touched) -> ClientState | None:
 def keys_read(request: Request) -> Iterator[bytes]:
     """Yield the keys that a request's commands have read without changing them."""
     for argv in unwrap_transactions([*request.commands, *[argv for _, argv in request.reads]]):
-        words = unwrap_run_as(argv)
-        command = lookup(words[0])
-        if command is None or command.kind is not Kind.READ or command.group == b"scripting":
-            continue  # a script's declared keys are skipped: it may not have read them
-        if not command.is_internal:
-            yield from [words[place] for place in key_places(command.specs, words)]
+        yield from _keys_of(argv)
     yield from request.seen_keys
+
+
+def _keys_of(argv: list[bytes]) -> list[bytes]:
+    words = unwrap_run_as(argv)
+    command = lookup(words[0])
+    if command is None or command.kind is not Kind.READ or command.group == b"scripting":
+        return []  # a script's declared keys are skipped: it may not have read them
+    return [] if command.is_internal else [words[place] for place in key_places(command.specs, words)]

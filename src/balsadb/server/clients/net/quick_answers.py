@@ -1,0 +1,50 @@
+"""Sends the reply to a lone quick read at once, if the leader's lease allows it (rule R7).
+
+This does for such a read what the end of a turn does for a request. `replica.reads.quick_reads` runs it.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsadb.replica.reads.quick_reads import DECLINED
+from balsadb.replica.requests.request import ConnectionOrder
+from balsadb.resp.encode import encode_reply, encode_short
+from balsadb.server.clients.dispatch.dispatcher import Dispatcher
+from balsadb.server.clients.net.base import Client
+from balsadb.server.clients.net.registry import ClientRegistry
+
+_DECLINED: Final = DECLINED
+
+
+def answer_at_once(
+    registry: ClientRegistry,
+    client: Client,
+    dispatcher: Dispatcher,
+    order: ConnectionOrder,
+    argv: list[bytes],
+) -> bool:
+    """Answer the command of a client with no reply or push pending. Return False if it needs a request."""
+    state = client.state
+    transport = client.transport
+    command = dispatcher.as_quick_read(argv)
+    if command is None or transport is None or transport.is_closing():
+        return False
+    if registry.monitors.clients or registry.key_frequency.counting or registry.pause.active:
+        return False
+    replica = registry.replica
+    order.allows_leases = state.allows_leases
+    reply = replica.quick_reads.answer(order, command, state.database, registry.clock.monotonic_ms())
+    if reply is _DECLINED:
+        return False
+    dispatcher.count_quick_read(argv)
+    state.last_command_ms = replica.wall_ms
+    if registry.slow_log.stopwatch.slow:
+        registry.slow_log.look(sender=state)
+    data = encode_short(reply, state.resp3) or encode_reply(reply, state.resp3)
+    registry.counts.sent(len(data))
+    registry.sweeper.active.add(client)
+    transport.write(data)
+    if state.tracking is not None and state.tracking.remembers:
+        registry.tracking.remember_read(state.tracking, command, replica.machine.applied_index)
+    return True
