@@ -1,4 +1,4 @@
-"""Lone reads that a leader answers under its lease, without a request (rule R7)."""
+"""Lone reads that a leader answers without a request (rule R7), and a wait that needs no log entry."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ def test_permissions_transactions_and_monitors_apply(tmp_path):
         admin = await connect("SET k v", "ACL SETUSER u on >a-long-password ~k ~renewal +get +multi +discard")
         peer = await connect("AUTH u a-long-password", "CLERK LEASES")
         assert await peer.read_at_once("GET k") == b"$1\r\nv\r\n"
-        assert await peer.read_often("GET other", b"-") == 0
+        await peer.read_often("GET other", b"-NOPERM")
         await peer.ask("MULTI")
         assert await peer.ask("GET k") == b"+QUEUED\r\n"
         await peer.ask("DISCARD")
@@ -128,5 +128,23 @@ def test_the_keys_are_tracked_and_expire(tmp_path):
         async with asyncio.timeout(10):
             while await peer.read_at_once("GET k") != b"_\r\n":
                 pass
+
+    run(tmp_path, scenario)
+
+
+def test_a_wait_without_a_pop_is_a_read(tmp_path):
+    async def scenario(connect) -> None:
+        worker, sender = await connect("SELECT 3"), await connect("SELECT 3")
+        assert await worker.ask("BLMPOP 0.01 2 other q RIGHT NOPOP") == b"*-1\r\n"
+        worker.writer.write(b"blmpop 0 2 other q RIGHT nopop\r\n")
+        async with asyncio.timeout(10):
+            while b"blocked_clients:1\r" not in await sender.ask("INFO clients"):
+                pass
+        await sender.ask("RPUSH q a")
+        assert await worker.next() == b"*2\r\n$1\r\nq\r\n*0\r\n"
+        assert worker._order.written == 0
+        assert b"keyspace_hits:0\r\nkeyspace_misses:0\r\n" in await sender.ask("INFO stats")
+        assert await worker.ask("BLMPOP 0 1 q RIGHT") == b"*2\r\n$1\r\nq\r\n*1\r\n$1\r\na\r\n"
+        assert worker._order.written > 0
 
     run(tmp_path, scenario)

@@ -266,7 +266,7 @@ def classify(words: tuple[object, ...]) -> Kind:
         raise UsageError(
             f"{name.decode()} changes the state of a connection, and a Clerk shares its connection"
         )
-    if name in READS:
+    if name in READS or (name == b"BLMPOP" and to_bytes(words[-1]).upper() == b"NOPOP"):
         return Kind.READ
     if name in NODE_READS and len(words) > 1 and to_bytes(words[1]).upper() in NODE_READS[name]:
         return Kind.READ

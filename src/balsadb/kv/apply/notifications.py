@@ -14,7 +14,7 @@ from balsadb.kv.state.keyspace import Keyspace
 def notify_misses(space: Keyspace, argv: list[bytes]) -> None:
     """Publish `keymiss` for each missing key of a read, on the node that answers the read."""
     command = lookup(argv[0])
-    if command is not None and command.name != b"OBJECT":
+    if command is not None and command.name not in (b"OBJECT", b"BLMPOP"):
         space.observed.reading = False  # keep the checks below out of the keyspace hit and miss counts
         for place in key_places(command.specs, argv):
             if space.header(argv[place]) is None:

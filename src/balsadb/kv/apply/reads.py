@@ -22,7 +22,7 @@ from balsadb.kv.apply.runners import (
     fitting,
     name_of,
 )
-from balsadb.kv.commands import memory
+from balsadb.kv.commands import lists, memory
 from balsadb.kv.commands.spec import Handler, Kind
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.batch import EXEC, RUN_AS
@@ -135,6 +135,7 @@ def _without_uses(handler: Handler) -> Handler:
 
 READS[b"MEMORY"] = READS[b"memory"] = memory.unlogged_memory, *READS[b"MEMORY"][1:]
 READS[b"OBJECT"] = READS[b"object"] = _without_uses(READS[b"OBJECT"][0]), *READS[b"OBJECT"][1:]
+READS[b"BLMPOP"] = lists.wait_for_list, 5, ANY_COUNT
 READS[RUN_AS] = _read_as, HEADER_ARGUMENTS + 1, ANY_COUNT
 READS[EXEC_READ] = _read_wrapped_transaction, 2, ANY_COUNT
 

@@ -11,7 +11,7 @@ from balsadb.kv.commands.needs import ListEnd, Positions, Summary
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed
+from balsadb.kv.protocol.errors import NO_SUCH_KEY, NOT_A_READ, SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shallow_reads import count_items
@@ -327,6 +327,17 @@ def blmpop(space: Keyspace, argv: list[bytes]) -> Reply:
     only_waits = space.features.nopop and argv[-1].upper() == b"NOPOP"
     found = _find_non_empty(space, argv[1:-1]) if only_waits else lmpop(space, argv[1:])
     return space.block(timeout_ms, found) if isinstance(found, NullArray) else found
+
+
+def wait_for_list(space: Keyspace, argv: list[bytes]) -> Reply:
+    """Run `BLMPOP ... NOPOP` outside the log. Like a write, it counts no keyspace hits or misses."""
+    if not (space.features.nopop and argv[-1].upper() == b"NOPOP"):
+        return NOT_A_READ
+    space.observed.reading = False
+    try:
+        return blmpop(space, argv)
+    finally:
+        space.observed.reading = True
 
 
 def _find_non_empty(space: Keyspace, argv: list[bytes]) -> Reply:

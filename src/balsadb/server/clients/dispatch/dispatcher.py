@@ -14,6 +14,7 @@ from balsadb.kv.apply.runners import refuse_once
 from balsadb.kv.commands.table import COMMANDS, Kind, lookup, wrong_arity
 from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, NOT_ONCE
+from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
@@ -43,6 +44,7 @@ _READ: Final = RequestKind.READ
 _STALE_READ: Final = RequestKind.STALE_READ
 _DEFAULT: Final = DEFAULT
 _ONCE: Final = COMMANDS[b"ONCE"]
+_BLMPOP: Final = COMMANDS[b"BLMPOP"]
 _QUICK_ARGUMENTS_MAX: Final = 64
 
 _ONLY_LISTENING: Final = (
@@ -233,7 +235,11 @@ class Dispatcher:
         elif not _may_block(handling, argv):
             group.take(command, argv, self._view)
         elif group.stands_alone():
-            group.take(command, argv, self._view)
+            if command is _BLMPOP and word(argv[-1]) == b"NOPOP" and features_at(self._view.level).nopop:
+                group.add_read([command.name, *argv[1:]])  # it only waits, so it needs no log entry
+                group.size += sum(len(argument) for argument in argv)
+            else:
+                group.take(command, argv, self._view)
             group.waits = True
             group.then = unchanged
 
