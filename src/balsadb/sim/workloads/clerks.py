@@ -28,6 +28,8 @@ from balsadb.sim.history import Action, Operation
 THINK_US_MAX = 100_000
 NAP_US_MAX = 3_000_000
 """Maximum length of an occasional idle period, long enough for the Clerk's session to expire."""
+LONE_READS = 0.7
+"""How often a Clerk that asks for leases sends a lone GET, which the leader may answer at once."""
 CALLS_MAX = 6
 """Maximum number of concurrent calls."""
 PATIENCE_SECONDS = (0.2, 1.0, 4.0)
@@ -86,7 +88,10 @@ class ClerkClient:
         self._world.scheduler.after(self._rng.randrange(us_max), self._go)
 
     def _go(self) -> None:
-        if not self.stopped:
+        if not self.stopped and self._core.options.read_leases and self._rng.random() < LONE_READS:
+            self._submit([self._draw(0.0)])
+            self._sockets.wake()
+        elif not self.stopped:
             for _ in range(self._rng.randint(1, CALLS_MAX)):
                 has_two = (
                     self._world.plan.spreads and self._core.options.sessions and self._rng.random() < 0.4
