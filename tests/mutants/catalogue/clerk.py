@@ -1,9 +1,14 @@
 """The Clerk's retries and the outcomes that it reports (rules S2, S3, P6)."""
 
+from msgspec import structs
+
+from balsadb.sim.faults import FaultPlan
 from mutants.catalogue.mutant import mutant, scripted
 
 LOST_REPLIES = {"clerks": True, "types": False, "users": False, "nodes": 3, "crashes": 60.0, "resets": 30.0}
 """Servers that crash or reset connections before they reply."""
+HEALTHY = structs.asdict(FaultPlan(nodes=3, clerks=True))
+"""Servers that answer soon, so that commands take the direct path. Only its connections are cut."""
 
 CLERK = (
     scripted(
@@ -43,13 +48,13 @@ CLERK = (
     mutant(
         "a write that is taken over from the direct path gets a new sequence number",
         "S2",
-        40,
+        10,
         (
             "client.core.shard.direct:DirectPath.end",
             "call.sequence = self._sequence",
-            "call.sequence = self._session.next_number()",
+            "self._session.answered(self._sequence); call.sequence = self._session.next_number()",
         ),
-        focus=LOST_REPLIES,
+        focus=HEALTHY,
     ),
     mutant(
         "a sequence number is acknowledged while earlier ones are pending",
@@ -82,7 +87,7 @@ CLERK = (
             "self._find(number, now) or self._main.connections.current",
         ),
         focus=LOST_REPLIES,
-        first=104,
+        first=117,
     ),
     mutant(
         "the reply to a timed-out call goes to the next call",
