@@ -33,6 +33,8 @@ class Read(NamedTuple):
     pid: int
     began_at: float | None
     """When its request began. None if it must ask the cluster, which makes it a witness of evictions."""
+    is_hit: bool = False
+    """The cluster itself serves an expired key until the entry that removes it is committed."""
 
     def must_see(self, call: Write | Read) -> bool:
         is_own = isinstance(call, Write) and call.pid == self.pid
@@ -41,15 +43,15 @@ class Read(NamedTuple):
         return call.end < max(self.began_at, self.start - AGE_MAX)
 
 
-def violations(calls: list[Write | Read]) -> list[str]:
-    """Describe each read that breaks the rule."""
+def violations(calls: list[Write | Read], clock_seconds: float = CLOCK_SECONDS) -> list[str]:
+    """Describe each read that breaks the rule. A hit may come `clock_seconds` after its key's expiry."""
     by_key = defaultdict(list)
     for call in sorted(calls, key=lambda call: call.start):
         by_key[call.key].append(call)
-    return [text for of_key in by_key.values() for text in _violations_of_key(of_key)]
+    return [text for of_key in by_key.values() for text in _violations_of_key(of_key, clock_seconds)]
 
 
-def _violations_of_key(calls):
+def _violations_of_key(calls, clock_seconds):
     facts = [call for call in calls if isinstance(call, Write) or call.began_at is None]
     starts = [fact.start for fact in facts]
     writes = {call.value: call for call in calls if isinstance(call, Write) and call.value}
@@ -63,7 +65,7 @@ def _violations_of_key(calls):
             missed = [write for write in held if read.must_see(write)]
         elif (write := writes.get(read.value)) is None or write.start > read.end:
             missed = ["that nothing has written this"]
-        elif read.start > write.end + write.life + CLOCK_SECONDS:
+        elif read.is_hit and read.start > write.end + write.life + clock_seconds:
             missed = [f"the expiry of {write}"]
         else:
             later = facts[bisect_right(starts, write.end) : bisect_right(starts, read.start)]

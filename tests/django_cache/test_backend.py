@@ -118,7 +118,7 @@ def test_a_fork_has_connections_of_its_own(make_cache, url):
 
 
 @pytest.mark.slow
-@pytest.mark.extra
+@pytest.mark.alone
 def test_the_circuit_breaker_opens_for_all_instances(make_cache):
     with LocalCluster(nodes=1) as cluster:
         url = f"balsadb://{cluster.servers[0]}/1?socket_timeout=2"

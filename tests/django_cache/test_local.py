@@ -232,7 +232,7 @@ def test_no_read_fails_when_the_database_is_spread(make_cache):
             assert [cache.get_many(keys) for cache in caches] == [dict.fromkeys(keys, 1)] * 2
 
 
-@pytest.mark.extra
+@pytest.mark.alone
 def test_an_outage_is_an_error_and_opens_the_circuit_breaker(make_cache):
     with LocalCluster(nodes=1) as cluster:
         url = f"balsadb://{cluster.servers[0]}/1?socket_timeout=2"

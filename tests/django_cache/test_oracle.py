@@ -17,7 +17,7 @@ import redis
 from balsadb.redis import Redis
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
-from django_cache.rule import Read, Write, violations
+from django_cache.rule import CLOCK_SECONDS, Read, Write, violations
 from installed import require_package
 from spreads import spread_over
 
@@ -25,7 +25,7 @@ PROCESSES = 2
 
 
 @contextmanager
-def visitors(url, folder):
+def visitors(url, folder, clock_seconds):
     """Run the processes, and then check what they have recorded."""
     with ExitStack() as stack:
         processes = []
@@ -43,10 +43,9 @@ def visitors(url, folder):
             process.stdin.close()
         assert [process.wait(60) for process in processes] == [0] * PROCESSES
     recorded = [pickle.loads((folder / str(seed)).read_bytes()) for seed in range(PROCESSES)]
-    found = violations([call for calls, _ in recorded for call in calls])
-    print([(len(calls), hits) for calls, hits in recorded], "calls and hits")
+    found = violations([call for calls in recorded for call in calls], clock_seconds)
     assert not found, f"{len(found)} reads break the rule:\n" + "\n".join(found[:5])
-    assert all(hits > 50 for _, hits in recorded)
+    assert all(sum(isinstance(call, Read) and call.is_hit for call in calls) > 50 for calls in recorded)
 
 
 def at_each_node(cluster, *command):
@@ -106,12 +105,15 @@ FAULTS = move_leader, evict, overflow_tracking, close_connections, kill_leader, 
 
 @pytest.mark.slow
 @pytest.mark.extra
-@pytest.mark.parametrize("rounds", [1, pytest.param(8, marks=pytest.mark.long)])
-def test_no_read_is_older_than_its_request(tmp_path, rounds):
+@pytest.mark.parametrize(
+    ("rounds", "clock_seconds"), [(1, inf), pytest.param(8, CLOCK_SECONDS, marks=pytest.mark.alone)]
+)
+def test_no_read_is_older_than_its_request(tmp_path, rounds, clock_seconds):
+    """Beside other tests, only the reads that ask the cluster tell when a key has expired."""
     require_package("django")
     with LocalCluster(nodes=3) as cluster:
         url = f"balsadb://{','.join(cluster.servers)}/1"
-        with Redis.from_url(url, socket_timeout=60) as client, visitors(url, tmp_path):
+        with Redis.from_url(url, socket_timeout=60) as client, visitors(url, tmp_path, clock_seconds):
             time.sleep(1)
             for fault in FAULTS * rounds:
                 fault(cluster, client, 1)
@@ -132,7 +134,7 @@ NEW = Write("k", "new", 2, 2.1, 2, inf)
         ([NEW, Read("k", "old", 2.25, 2.26, 1, 2.05)], 1),  # too old
         ([NEW, Read("k", "old", 2.15, 2.16, 1, None)], 1),  # outside a request
         ([NEW._replace(end=inf), Read("k", "old", 5, 6, 2, 4)], 0),
-        ([NEW._replace(life=1), Read("k", "new", 3.15, 3.16, 1, 3)], 1),
+        ([NEW._replace(life=1), Read("k", "new", 3.15, 3.16, 1, 3, is_hit=True)], 1),
         ([Read("k", None, 2, 2.1, 2, None), Read("k", "old", 3, 3.1, 1, 2.95)], 1),  # evicted
         ([Read("k", None, 2, 2.1, 1, 1.95), Read("k", "old", 3, 3.1, 2, None)], 1),
     ],

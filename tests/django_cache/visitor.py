@@ -32,14 +32,12 @@ ALIASES = {"local_cache": "1mb"}, {"local_cache": "2kb"}, {}
 """All are of one database."""
 
 calls = []
-hits = itertools.count()
+latest = threading.local()
 
 
-def count_hits(self, keys, now, find=Entries.find):
-    found = find(self, keys, now)
-    if found:
-        next(hits)
-    return found
+def note_hits(self, keys, now, find=Entries.find):
+    latest.hits = find(self, keys, now)
+    return dict(latest.hits)
 
 
 class Visitor:
@@ -70,10 +68,13 @@ class Visitor:
 
     def read(self, cache, began_at):
         keys = self.random.choices(KEYS, OFTEN_WRITTEN, k=self.random.choice((1, 1, 1, 6)))
+        latest.hits = {}
         start = time.monotonic()
         found = cache.get_many(keys) if len(keys) > 1 else {keys[0]: cache.get(keys[0])}
         end = time.monotonic()
-        calls.extend([Read(key, found.get(key), start, end, os.getpid(), began_at) for key in keys])
+        for key in keys:
+            is_hit = cache.make_key(key).encode() in latest.hits
+            calls.append(Read(key, found.get(key), start, end, os.getpid(), began_at, is_hit))
 
     def write(self, cache):
         key, other = self.random.choices(KEYS, OFTEN_WRITTEN, k=2)
@@ -99,7 +100,7 @@ class Visitor:
 
 def main(url, seed, file):
     settings.configure()
-    Entries.find = count_hits
+    Entries.find = note_hits
     stop = threading.Event()
     with ThreadPoolExecutor(THREADS) as threads:
         running = [threads.submit(Visitor(url, f"{seed}.{n}").run, stop) for n in range(THREADS)]
@@ -108,7 +109,7 @@ def main(url, seed, file):
         stop.set()
     for one in running:
         one.result()
-    Path(file).write_bytes(pickle.dumps((calls, next(hits))))
+    Path(file).write_bytes(pickle.dumps(calls))
 
 
 if __name__ == "__main__":

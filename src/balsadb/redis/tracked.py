@@ -13,9 +13,9 @@ from balsadb.redis.parsers import decoder
 class TrackedConnection:
     """A connection with CLIENT TRACKING, outside its pool. It serves one thread at a time.
 
-    Invalidations are read only during `ask`. A node queues them behind the replies that it owes, so those of
-    the writes that a read has seen may follow the read's reply. They precede the reply to any command that is
-    sent after that reply has arrived.
+    Invalidations are read only during `ask`. Those of the writes that a read has seen may follow the read's
+    reply, in a pipeline or at a node of 0.6.0. They precede the reply to any command that is sent after that
+    reply has arrived.
     """
 
     def __init__(self, pool: Any, invalidate: Callable[[list[bytes] | None], None]) -> None:
