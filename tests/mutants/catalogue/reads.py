@@ -36,7 +36,7 @@ READS = (
             "replica.reads.read_index:Reads._ask",
             "if self._node.read_index(self._context):",
             "if self._node.leader != self._node.id:\n"
-            "        self.confirmed.append((0, self._node.term, ReadIndexBatch(requests, now_ms)))\n"
+            "        self.confirmed.append((0, self._node.term, ReadIndexBatch(requests, now_ms, False)))\n"
             "    elif self._node.read_index(self._context):",
         ),
     ),
