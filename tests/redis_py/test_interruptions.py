@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import signal
 import sys
 
 import pytest
@@ -79,3 +80,52 @@ def test_and_after_any_line_of_the_direct_path(url, command, monkeypatch):
             assert session is None or session.is_idle
         assert int(r.get("n") or 0) <= number
     assert number > 20
+
+
+class AlarmedSocket:
+    """Gets a signal when a call of the real socket has just succeeded."""
+
+    def __init__(self, sock, names):
+        self._sock = sock
+        self._names = names
+
+    def __getattr__(self, name):
+        method = getattr(self._sock, name)
+        if name not in self._names:
+            return method
+
+        def call(*args):
+            result = method(*args)
+            self._names = ()
+            signal.raise_signal(signal.SIGUSR1)
+            return result
+
+        return call
+
+
+@pytest.mark.parametrize("names", [("send", "sendall"), ("recv",)], ids=["sending", "receiving"])
+@pytest.mark.parametrize("count", [1, 2], ids=["lone", "pipeline"])
+def test_a_handlers_timeout_error_is_not_taken_for_the_sockets(url, names, count):
+    def time_out(*_):
+        raise TimeoutError("the alarm")
+
+    before = signal.signal(signal.SIGUSR1, time_out)
+    try:
+        with Redis.from_url(url, single_connection_client=True) as r:
+            r.mset({"a": "A", "b": "B"})
+            r.get("a")
+            connection = r.connection
+            connection._sock = AlarmedSocket(connection._sock, names)
+
+            def ask():
+                if count == 1:
+                    connection.send_command("GET", "a")
+                else:
+                    connection.send_packed_command(connection.pack_commands([("GET", "a")] * count))
+                connection.read_response()
+
+            with pytest.raises(TimeoutError, match="the alarm"):
+                ask()
+            assert (r.get("b"), r.get("a")) == (b"B", b"A")
+    finally:
+        signal.signal(signal.SIGUSR1, before)

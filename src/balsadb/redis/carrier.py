@@ -19,6 +19,7 @@ import redis
 
 from balsadb.client.core.call import Address
 from balsadb.client.failover.state import ConnectionState
+from balsadb.redis.interruptions import pass_on_interruption
 
 T = TypeVar("T")
 
@@ -86,8 +87,8 @@ class Carrier(ABC):
         """Write as much as the socket takes."""
         try:
             self.unsent = self.unsent[self._endpoint._write(self.unsent, WRITE_SECONDS) :]
-        except NOT_READY:
-            pass
+        except NOT_READY as error:
+            pass_on_interruption(error)
         except (OSError, redis.ConnectionError):
             self.unsent = _EMPTY
             with contextlib.suppress(OSError, redis.ConnectionError):
@@ -124,7 +125,8 @@ class BlockingCarrier(Carrier):
         try:
             sock.settimeout(seconds)
             data: bytes = sock.recv(READ_BYTES)
-        except NOT_READY:
+        except NOT_READY as error:
+            pass_on_interruption(error)
             return None
         return data
 
@@ -140,7 +142,8 @@ class BlockingCarrier(Carrier):
             by_descriptor[descriptor] = carrier
         try:
             return [by_descriptor[one] for one in poll(list(by_descriptor), seconds)]
-        except OSError:  # another thread has closed one
+        except OSError as error:  # another thread has closed one
+            pass_on_interruption(error)
             return carriers
 
     @staticmethod

@@ -19,6 +19,7 @@ from balsadb.redis.adapter import FailOver, Packed
 from balsadb.redis.carrier import NOT_READY, READ_BYTES, BlockingCarrier, poll
 from balsadb.redis.failover import DIRECT_SECONDS
 from balsadb.redis.finalizers import call_within
+from balsadb.redis.interruptions import pass_on_interruption
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Pool
 
@@ -35,7 +36,8 @@ def _receive(sock: socket.socket | None) -> bytes:
     """Return what arrives within the socket's timeout."""
     try:
         return b"" if sock is None else sock.recv(READ_BYTES)
-    except OSError:
+    except OSError as error:
+        pass_on_interruption(error)
         return b""  # the core waits on, or finds the connection closed
 
 
@@ -152,7 +154,8 @@ class Blocking(FailOver):
                 if sock.gettimeout() != DIRECT_SECONDS:
                     sock.settimeout(DIRECT_SECONDS)
                 sock.sendall(data)
-            except OSError:
+            except OSError as error:
+                pass_on_interruption(error)
                 with contextlib.suppress(OSError):
                     sock.shutdown(socket.SHUT_RDWR)  # the core's read reports the loss
         except BaseException as error:
@@ -188,8 +191,8 @@ class Blocking(FailOver):
         if sock.gettimeout() == 0:  # as after a pool's check; a timeout would cost two more system calls
             try:
                 return sock.send(data)
-            except NOT_READY:
-                pass
+            except NOT_READY as error:
+                pass_on_interruption(error)
         sock.settimeout(seconds)
         return sock.send(data)
 

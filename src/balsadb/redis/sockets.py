@@ -24,6 +24,7 @@ from balsadb.client.core.router import Router
 from balsadb.client.core.session import DEFAULT_TTL, LONG_TIMEOUT, outlasting_ttl
 from balsadb.client.protocol.error_classes import TEMPORARY, judge
 from balsadb.redis.carrier import Carrier, Endpoint
+from balsadb.redis.interruptions import pass_on_interruption
 from balsadb.redis.shared_topology import SharedTopology
 
 LOGIN_SECONDS_MIN: Final = 0.6
@@ -286,6 +287,7 @@ class Driver:
         try:
             data = await carrier.read(seconds)
         except OSError as error:
+            pass_on_interruption(error)
             data = b""
             reason = describe_failure(error)
         if data is None or number != carrier.number:  # another thread may have closed the connection
