@@ -94,3 +94,14 @@ def test_a_read_waits_for_unread_replies_for_a_bounded_time():
     assert read.replies is None
     node.tick(10)
     assert read.replies == [[VALUE] * len(KEYS)]
+
+
+def test_the_reads_behind_it_wait_too():
+    node = Process(10 * READ_BYTES)
+    node.budget.unread_bytes = lambda: 2 * UNREAD_BYTES
+    reads = [node.look(READ) for _ in range(3)]
+    node.tick(UNREAD_MS // 10 - 5)
+    assert [read.replies for read in reads] == [None] * 3
+    node.budget.unread_bytes = lambda: 0
+    node.tick(10)
+    assert [read.replies for read in reads] == [[[VALUE] * len(KEYS)]] * 3

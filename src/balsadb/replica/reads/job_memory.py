@@ -43,7 +43,8 @@ class JobMemory:
     def allowed_later(self, jobs: list[Job]) -> list[Job]:
         """Return the jobs behind the oldest that may go on."""
         room = self.budget.room() - jobs[0].wanted_bytes
-        most = self._small_bytes if self._is_crowded(jobs) else self._later_bytes_max
+        must_wait = self._is_crowded(jobs) or self._has_much_unread()
+        most = self._small_bytes if must_wait else self._later_bytes_max
         return [
             job for job in jobs[1:] if job.size <= most and job.wanted_bytes <= room and not job.is_deferred
         ]
@@ -71,8 +72,11 @@ class JobMemory:
             self._free(jobs)
         return Verdict.RUN if wanted <= budget.last_room() else Verdict.FAIL
 
+    def _has_much_unread(self) -> bool:
+        return self.budget.unread_bytes() > min(UNREAD_BYTES, self.budget.limit // UNREAD_SHARE)
+
     def _awaits_readers(self, job: Job, now_ms: int) -> bool:
-        if self.budget.unread_bytes() <= min(UNREAD_BYTES, self.budget.limit // UNREAD_SHARE):
+        if not self._has_much_unread():
             return False
         job.waits_until_ms = job.waits_until_ms or now_ms + UNREAD_MS
         return now_ms < job.waits_until_ms
