@@ -33,11 +33,13 @@ def use(package, location):
     return subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60)
 
 
+@pytest.mark.parametrize("is_list", [False, True])
 @pytest.mark.parametrize("package", BACKENDS)
-def test_one_url_with_commas_is_refused_before_it_clears_database_0(package, url):
+def test_a_url_that_is_split_is_refused_before_it_clears_database_0(package, is_list, url):
+    location = f"{url}/1".split(",") if is_list else f"{url}/1"
     with Redis.from_url(url) as broker:
         broker.rpush("celery", "a task")
-        assert "UsageError: CACHES['default']: Django splits" in use(package, f"{url}/1").stderr
+        assert "UsageError: CACHES['default']: its URL is split" in use(package, location).stderr
         assert broker.keys() == [b"celery"]
 
 

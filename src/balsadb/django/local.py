@@ -40,7 +40,7 @@ class LocalCache:
         self.entries = Entries(bytes_max)
         self._pool = pool
         self._connection: TrackedConnection | None = None
-        self._asking = Lock()  # guards the connection. No thread waits for it
+        self._asking = Lock()  # guards the connection. A thread that finds it locked uses the pool
         self._read_at = -inf  # when the connection's latest answered read was sent
         self._checked_at = -inf  # the entries reflect all writes that were acknowledged before this
         self._refusal = ""
@@ -51,19 +51,18 @@ class LocalCache:
         now = monotonic()
         since = max(began_at, now - AGE_MAX)
         found = self.entries.find(keys, now) if self._checked_at > since else {}
-        if len(found) == len(keys) or now < self._refused_until or not self._asking.acquire(blocking=False):
+        if len(found) == len(keys) or now < self._refused_until or self._asking.locked():
             return found
-        try:
-            return self._complete(keys, since)
-        except (redis.ResponseError, redis.AuthenticationError) as error:
-            self._close()
-            self._note_refusal(str(error))
-            return {}
-        except BaseException:
-            self._close()
-            raise
-        finally:
-            self._asking.release()
+        with self._asking:  # after `acquire`, a signal handler's exception could leave it locked
+            try:
+                return self._complete(keys, since)
+            except (redis.ResponseError, redis.AuthenticationError) as error:
+                self._close()
+                self._note_refusal(str(error))
+                return {}
+            except BaseException:
+                self._close()
+                raise
 
     def _complete(self, keys: list[bytes], since: float) -> dict[bytes, bytes | None]:
         if self._checked_at <= since and self.entries.find(keys, monotonic()):

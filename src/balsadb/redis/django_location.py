@@ -1,4 +1,4 @@
-"""Refuses the first piece of a URL that Django has split at its commas.
+"""Refuses the pieces of a URL that Django has split at its commas.
 
 Django's Redis backend and django-redis read `"balsadb://db1,db2,db3/1"` as three servers, and write to the
 first. That piece is a valid URL of database 0, so only Django's settings tell that it is not what was meant.
@@ -17,18 +17,17 @@ _OUR_BACKEND: Final = "balsadb.django.Cache"
 
 
 def refuse_piece(url: str) -> None:
-    """Raise UsageError if `url` is where a cache of Django would write, after splitting a longer URL."""
+    """Raise UsageError if `url` is a piece of a longer URL in Django's settings of a cache."""
     settings = getattr(sys.modules.get("django.conf"), "settings", None)
     if settings is None or not settings.configured:
         return
     for alias, cache in settings.CACHES.items():
-        location = cache.get("LOCATION")
-        if not isinstance(location, str) or cache.get("BACKEND") == _OUR_BACKEND:
+        if cache.get("BACKEND") == _OUR_BACKEND or _POOL_OPTIONS.isdisjoint(cache.get("OPTIONS") or ()):
             continue
-        first, *others = re.split("[;,]", location)
-        is_cut = any("://" not in piece for piece in others)
-        if is_cut and url == first and not _POOL_OPTIONS.isdisjoint(cache.get("OPTIONS") or ()):
+        location = cache.get("LOCATION") or ""
+        pieces = re.split("[;,]", location) if isinstance(location, str) else list(location)
+        if url in pieces and any("://" not in piece for piece in pieces[1:]):
             raise UsageError(
-                f"CACHES[{alias!r}]: Django splits a LOCATION at its commas; put the URL in a list, "
+                f"CACHES[{alias!r}]: its URL is split at the commas; put the whole URL in a list, "
                 f"or use the backend {_OUR_BACKEND}"
             )
