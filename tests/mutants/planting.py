@@ -85,7 +85,7 @@ def _plant(where: str, changes: list[Edit], undo: contextlib.ExitStack) -> None:
             if value is original:
                 setattr(other, attribute, mutant)
                 undo.callback(setattr, other, attribute, original)
-            elif isinstance(value, dict):
+            elif issubclass(type(value), dict):  # `isinstance` would set up Django's lazy objects
                 for key in [k for k, v in value.items() if v is original]:
                     value[key] = mutant
                     undo.callback(value.__setitem__, key, original)

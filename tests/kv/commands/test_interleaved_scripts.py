@@ -207,6 +207,6 @@ def test_an_attempt_that_is_aborted_leaves_nothing_behind():
     fed.machine.meter.on_interval = abort
     with suppress(Abort):
         pytest.fail(fed.read([b"EVAL_RO", text, b"0"]))
-    assert not [one for one in gc.get_objects() if isinstance(one, dict) and dict.get(one, b"t") is one]
+    assert not [one for one in gc.get_objects() if issubclass(type(one), dict) and dict.get(one, b"t") is one]
     assert not fed.machine.state.scripts.lines
     assert fed.machine.state.scripts.longest(text) == STEPS_MAX

@@ -247,7 +247,7 @@ def test_a_connection_keeps_no_password_that_was_checked(play):
         async with client(node) as (reader, writer):
             writer.write(b"AUTH secret\r\nAUTH secret\r\nAUTH wrong\r\n")
             assert [await reader.readline() for _ in range(3)] == [b"+OK\r\n", b"+OK\r\n", WRONG]
-            assert not [one for one in gc.get_objects() if isinstance(one, Login)]
+            assert not [one for one in gc.get_objects() if type(one) is Login]
 
     play(test)
 
