@@ -39,7 +39,12 @@ SHARE = 0.05
 """The share of a core that each node gets in the capped runs."""
 SMALL_CLIENTS = 16
 DIVIDED_KEYS = 100
-COST_MAX = 1.15
+COST_MAX = 1.5
+"""The most CPU time for a command, as a multiple of that with one shard.
+
+A node with shards computes each key's slot, and probes the other shards. So a `GET`, the cheapest command,
+costs 1.3 ± 0.1 times as much with 8 shards. The bound lies two standard errors above that.
+"""
 
 
 class Shard:
