@@ -1,17 +1,12 @@
-"""A cluster's disk and memory usage, sampled under load."""
+"""A cluster's disk and memory usage."""
 
 from __future__ import annotations
 
 import os
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 from balsadb.testing import LocalCluster
-
-SAMPLE_SECONDS = 0.25
 
 
 @dataclass(frozen=True)
@@ -24,18 +19,6 @@ class Sample:
     """Size of the state directories."""
     memory: int
     """Resident memory of the process."""
-
-
-@dataclass
-class Footprint:
-    """The samples of one period, by node."""
-
-    samples: dict[int, list[Sample]] = field(default_factory=dict)
-
-    @property
-    def log_max(self) -> int:
-        """Largest log of any node at any moment."""
-        return max(sample.log for samples in self.samples.values() for sample in samples)
 
 
 def size_below(path: Path) -> int:
@@ -64,25 +47,3 @@ def look(cluster: LocalCluster) -> dict[int, Sample]:
         group = node.data_dir / "group-0"
         found[node.id] = Sample(size_below(group / "wal"), size_below(group / "state"), resident(node.pid))
     return found
-
-
-@contextmanager
-def watching(cluster: LocalCluster) -> Iterator[Footprint]:
-    """Sample every node until the block ends."""
-    footprint = Footprint()
-    stop = threading.Event()
-
-    def run() -> None:
-        while True:
-            for node, sample in look(cluster).items():
-                footprint.samples.setdefault(node, []).append(sample)
-            if stop.wait(SAMPLE_SECONDS):
-                return
-
-    thread = threading.Thread(target=run, name="footprint", daemon=True)
-    thread.start()
-    try:
-        yield footprint
-    finally:
-        stop.set()
-        thread.join()
