@@ -8,7 +8,7 @@ import struct
 
 import pytest
 
-from balsadb.util.doubles import format_whole, parse_plain, plain_sum, shortest
+from balsadb.util.doubles import format_whole, parse_plain, shortest
 
 
 def significant(text: str) -> str:
@@ -75,7 +75,3 @@ def test_the_form_is_that_of_redis(number, text):
 def test_only_whole_numbers_up_to_62_bits_have_plain_digits():
     numbers = -0.0, -3.0, 1025.0, 2.0**62, 2.0**63, 0.5, math.nan, math.inf
     assert [*map(format_whole, numbers)] == [b"0", b"-3", b"1025", b"%d" % 2**62, None, None, None, None]
-
-
-def test_a_sum_is_rounded_after_each_addition_on_every_python():
-    assert plain_sum([0.1] * 10) == 0.9999999999999999

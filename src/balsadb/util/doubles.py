@@ -7,7 +7,6 @@ integer arithmetic converts those faster than `repr` and `float` do, with the sa
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -116,11 +115,3 @@ def _write(digits: bytes, exponent: int) -> bytes:
         return b"0." + b"0" * -point + digits if point <= 0 else digits[:point] + b"." + digits[point:]
     power = (b"e-" if scientific < 0 else b"e+") + _TEXTS[abs(scientific)]
     return digits[:1] + b"." + digits[1:] + power if count > 1 else digits + power
-
-
-def plain_sum(numbers: Iterable[float]) -> float:
-    """Add from left to right. Since Python 3.12, `sum` compensates for rounding and so has other results."""
-    total = 0.0
-    for number in numbers:
-        total += number
-    return total
