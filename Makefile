@@ -27,29 +27,32 @@ QUICKLY := $(PARALLEL) --hypothesis-profile=quick
 # CONTRIBUTING.md explains the markers.
 SHORT := not long and not alone
 USUAL := $(SHORT) and not promise and not extra
-# The tests of the compiled package. The other folders replace compiled classes with test doubles.
-COMPILED_CORE := $(addprefix tests/,compatibility raft wire resp lua kv/*/test_*against_redis.py \
-	kv/apply/test_determinism.py kv/apply/test_notifications.py kv/commands/test_dump.py kv/commands/test_functions.py \
-	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py fuzz/commands fuzz/searches)
-COMPILED_PROCESSES := $(addprefix tests/,e2e cli client proxy redis_py)
-COMPILED := $(COMPILED_PROCESSES) $(COMPILED_CORE)
-# Of the long tests with real processes, those whose subject is the node rather than a tool or a client.
-COMPILED_LONG := $(COMPILED_CORE) tests/soak/leaks \
-	$(patsubst %,tests/e2e/test_%.py,nemesis exactly_once bugs_in_commands attacks \
-	hostile_input large_collections snapshots secured failures recover)
-
-CRASHES := tests/sim/test_crash_points.py tests/storage
-KUBERNETES := tests/deploy/test_kubernetes.py
-# Finds the programs of .ci/install, and lets a test fail instead of skipping it if one is missing.
-EVERYTHING := PATH="$(CURDIR)/.venv-tools/bin:$$PATH" BALSADB_TEST_EVERYTHING=1
-
 files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,$(path)),$(path)))
 
-.PHONY: setup setup-all lock run quick test test-rest test-promises test-crashes test-native ci test-all \
-	test-properties test-long test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
-	test-without-linux test-same-results test-levels test-last-release test-ecosystem outages \
-	check tidy coverage docs site sim sim-kinds mutants programs suites fuzz soak dist native bench fairness \
-	test-searches test-kubernetes test-settings setup-programs instructions clean
+define HELP
+make run        start three nodes and their dashboard
+make quick      lint, types and the fast tests, before each commit; ONLY=raft tests one folder
+make test       also a real cluster and every oracle
+make ci         what a pull request must pass; needs root
+make test-all   everything that a release must pass; takes hours
+make sim        500 random simulated clusters; RUNS=n, SEED=n
+make fuzz       random input for the state machine and every decoder; TARGET=name, SECONDS=n
+make programs   Celery, RQ and other programs on a cluster, beside Redis
+make soak       an hour of real programs under faults
+make bench      measure and write the tables of performance
+make docs       write the manual's tables of commands and settings
+make dist       build the packages
+make clean      remove the environments and all that was built
+CONTRIBUTING.md has the rest.
+endef
+
+.PHONY: help setup setup-all lock run quick test ci test-all test-ecosystem outages check tidy coverage docs site sim \
+	mutants programs setup-programs suites fuzz soak dist native bench fairness instructions clean
+
+help:
+	@$(info $(HELP))$(PYTHON) -c ''
+
+include .ci/stages.mk
 
 # Installs BalsaDB and its dependencies. Development tools are installed by the first target that needs them.
 setup: $(READY)
@@ -94,23 +97,6 @@ quick: $(if $(ONLY),,check) $(TEST)
 test: $(TEST)
 	$(BIN)/python $(QUICKLY) -m '$(USUAL)' -o cache_dir=$(VENV)/.test
 
-# The tests marked `extra`, and those that the last `make test` skipped for a missing program.
-test-rest: $(TOOLS)
-	$(BIN)/python $(QUICKLY) -m '$(SHORT) and not promise' -o cache_dir=$(VENV)/.test --rest
-
-# A short run of each promise with real processes, and a sample of the planted bugs.
-test-promises: $(TOOLS)
-	$(BIN)/python $(QUICKLY) -m '$(SHORT) and promise' tests/outages tests/mutants tests/e2e tests/compatibility
-
-# The long tests that crash a node at every step of a write.
-test-crashes: $(TEST)
-	$(BIN)/python $(PYTEST) -n logical -m 'long and not alone' $(CRASHES)
-
-# The COMPILED subset of `make test`, and the simulator, on the compiled package.
-test-native: $(NATIVE_READY)
-	$(NATIVE)/bin/python $(QUICKLY) -m '$(USUAL)' $(COMPILED)
-	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
-
 ci:
 	.ci/run
 
@@ -122,50 +108,6 @@ test-all:
 		$(PYTHON) .ci/run_stages.py --resume build/test-all test-long test-kubernetes test-alone mutants ci \
 		test-native-alone test-native-long test-oldest-libraries test-newest-python test-same-results test-levels \
 		test-without-linux 'outages PAGE=' test-last-release test-properties test-searches sim sim-kinds
-
-# `make test` with Linux's own files and calls hidden, as a stand-in for macOS. The pytest plugin that comes
-# with the extra `bench` can't be imported without them.
-test-without-linux: $(TEST)
-	PYTHONPATH="$(CURDIR)/tests/without_linux$${PYTHONPATH:+:$$PYTHONPATH}" \
-		$(BIN)/python $(QUICKLY) -m '$(USUAL)' -o cache_dir=$(VENV)/.test-without-linux -p no:langsmith_plugin
-
-# The Hypothesis tests with 100 examples each instead of 20.
-test-properties: $(TOOLS)
-	$(BIN)/python $(PARALLEL) -m 'hypothesis and $(SHORT)'
-
-test-long: $(TOOLS)
-	$(BIN)/python $(PARALLEL) -m 'long and not alone' $(addprefix --ignore=,tests/mutants $(CRASHES) $(KUBERNETES))
-
-# The Helm chart on a real control plane. It needs root, and micromamba to install Kubernetes.
-test-kubernetes: $(TEST)
-	.ci/install --kubernetes
-	$(EVERYTHING) $(BIN)/python $(PYTEST) $(KUBERNETES)
-
-test-alone: $(TOOLS)
-	$(BIN)/python $(PYTEST) -m alone
-
-test-native-long: $(NATIVE_READY)
-	$(NATIVE)/bin/python $(PARALLEL) -m '(long or promise or extra) and not alone' $(COMPILED_LONG)
-	$(NATIVE)/bin/python $(QUICKLY) -m 'extra and $(SHORT) and not promise' $(COMPILED_PROCESSES)
-
-test-native-alone: $(NATIVE_READY)
-	$(NATIVE)/bin/python $(PYTEST) -m alone $(COMPILED)
-
-# `make test` on the newest supported Python, and on the oldest with the lowest versions of all libraries.
-test-newest-python test-oldest-libraries: $(TOOLS)
-	.ci/other-pythons $(BIN)/uv $(@:test-%=%)
-
-# The fuzzer's inputs must give equal replies and checksums on the oldest and the newest Python.
-test-same-results: $(TOOLS)
-	.ci/other-pythons $(BIN)/uv same-results $(if $(RUNS),--seeds $(RUNS)) $(if $(SEED),--seed $(SEED))
-
-# The last release's own tests, and the examples of its manual, against this version.
-test-last-release: $(TOOLS)
-	PYTHONPATH=tests $(BIN)/python -m compatibility.last_release
-
-# What succeeds at an older feature level must get the same reply at the newest one.
-test-levels: $(TEST)
-	PYTHONPATH=tests $(BIN)/python -m fuzz levels --inputs $(or $(RUNS),100) $(if $(SEED),--seed $(SEED))
 
 # What follows other projects' newest releases, and may fail without a change of ours.
 test-ecosystem:
@@ -202,16 +144,6 @@ sim: $(READY)
 		$(if $(SEARCHES),--searches) $(if $(OUTAGES),--outages) $(if $(LOSSES),--losses) \
 		$(if $(LENGTH),--length $(LENGTH))
 
-# New seeds of each kind of run that `make sim` leaves out, with long histories.
-sim-kinds: $(READY)
-	@RUNS=$(or $(RUNS),100) LENGTH=$(or $(LENGTH),4) $(PYTHON) .ci/run_stages.py build/sim-kinds \
-		$(foreach kind,SPLITS SPREADS LOSSES SEARCHES PROXY OUTAGES,'sim $(kind)=1')
-
-# Compares searches with a brute-force model: RUNS new seeds of the simulator, then SECONDS of the fuzzer.
-test-searches: $(TEST)
-	$(BIN)/balsadb sim --searches --runs $(or $(RUNS),1000) $(if $(SEED),--seed $(SEED))
-	PYTHONPATH=tests $(BIN)/python -m fuzz searches --seconds $(or $(SECONDS),900) --seed $(or $(SEED),$$(date +%s))
-
 # Mutation tests: plants each bug of the catalogue, which the simulator or a named test must find.
 mutants: $(TEST)
 	$(BIN)/python $(PYTEST) tests/mutants
@@ -221,10 +153,6 @@ mutants: $(TEST)
 # Three of the programs need Node.js and npm.
 programs: setup-programs
 	$(PROGRAMS)/bin/python tests/programs/run.py $(NAMES)
-
-# Tries each setting that the manual gives for those applications.
-test-settings: setup-programs
-	$(BIN)/python $(PYTEST) tests/redis_py/test_documented_settings.py
 
 setup-programs: $(TOOLS)
 	$(BIN)/uv venv --quiet --allow-existing --python $(BIN)/python $(PROGRAMS)

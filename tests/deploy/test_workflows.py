@@ -29,7 +29,7 @@ def test_the_nightly_targets_are_in_the_makefile():
         one["make"].split()[0]
         for one in WORKFLOWS["nightly"]["jobs"]["make"]["strategy"]["matrix"]["include"]
     ]
-    makefile = (ROOT / "Makefile").read_text()
+    makefile = (ROOT / "Makefile").read_text() + (ROOT / ".ci/stages.mk").read_text()
     assert [target for target in targets if f"\n{target}:" not in makefile] == []
 
 

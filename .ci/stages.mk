@@ -1,0 +1,96 @@
+# The stages of .ci/run, `make test-all` and `make test-ecosystem`. The Makefile includes this file.
+
+# The tests of the compiled package. The other folders replace compiled classes with test doubles.
+COMPILED_CORE := $(addprefix tests/,compatibility raft wire resp lua kv/*/test_*against_redis.py \
+	kv/apply/test_determinism.py kv/apply/test_notifications.py kv/commands/test_dump.py kv/commands/test_functions.py \
+	kv/commands/test_lcs.py server/clients/test_operators.py deploy/test_native.py fuzz/commands fuzz/searches)
+COMPILED_PROCESSES := $(addprefix tests/,e2e cli client proxy redis_py)
+COMPILED := $(COMPILED_PROCESSES) $(COMPILED_CORE)
+# Of the long tests with real processes, those whose subject is the node rather than a tool or a client.
+COMPILED_LONG := $(COMPILED_CORE) tests/soak/leaks \
+	$(patsubst %,tests/e2e/test_%.py,nemesis exactly_once bugs_in_commands attacks \
+	hostile_input large_collections snapshots secured failures recover)
+
+CRASHES := tests/sim/test_crash_points.py tests/storage
+KUBERNETES := tests/deploy/test_kubernetes.py
+# Finds the programs of .ci/install, and lets a test fail instead of skipping it if one is missing.
+EVERYTHING := PATH="$(CURDIR)/.venv-tools/bin:$$PATH" BALSADB_TEST_EVERYTHING=1
+
+.PHONY: test-rest test-promises test-crashes test-native test-without-linux test-properties test-long \
+	test-kubernetes test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
+	test-same-results test-last-release test-levels sim-kinds test-searches test-settings
+
+# The tests marked `extra`, and those that the last `make test` skipped for a missing program.
+test-rest: $(TOOLS)
+	$(BIN)/python $(QUICKLY) -m '$(SHORT) and not promise' -o cache_dir=$(VENV)/.test --rest
+
+# A short run of each promise with real processes, and a sample of the planted bugs.
+test-promises: $(TOOLS)
+	$(BIN)/python $(QUICKLY) -m '$(SHORT) and promise' tests/outages tests/mutants tests/e2e tests/compatibility
+
+# The long tests that crash a node at every step of a write.
+test-crashes: $(TEST)
+	$(BIN)/python $(PYTEST) -n logical -m 'long and not alone' $(CRASHES)
+
+# The COMPILED subset of `make test`, and the simulator, on the compiled package.
+test-native: $(NATIVE_READY)
+	$(NATIVE)/bin/python $(QUICKLY) -m '$(USUAL)' $(COMPILED)
+	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
+
+# `make test` with Linux's own files and calls hidden, as a stand-in for macOS. The pytest plugin that comes
+# with the extra `bench` can't be imported without them.
+test-without-linux: $(TEST)
+	PYTHONPATH="$(CURDIR)/tests/without_linux$${PYTHONPATH:+:$$PYTHONPATH}" \
+		$(BIN)/python $(QUICKLY) -m '$(USUAL)' -o cache_dir=$(VENV)/.test-without-linux -p no:langsmith_plugin
+
+# The Hypothesis tests with 100 examples each instead of 20.
+test-properties: $(TOOLS)
+	$(BIN)/python $(PARALLEL) -m 'hypothesis and $(SHORT)'
+
+test-long: $(TOOLS)
+	$(BIN)/python $(PARALLEL) -m 'long and not alone' $(addprefix --ignore=,tests/mutants $(CRASHES) $(KUBERNETES))
+
+# The Helm chart on a real control plane. It needs root, and micromamba to install Kubernetes.
+test-kubernetes: $(TEST)
+	.ci/install --kubernetes
+	$(EVERYTHING) $(BIN)/python $(PYTEST) $(KUBERNETES)
+
+test-alone: $(TOOLS)
+	$(BIN)/python $(PYTEST) -m alone
+
+test-native-long: $(NATIVE_READY)
+	$(NATIVE)/bin/python $(PARALLEL) -m '(long or promise or extra) and not alone' $(COMPILED_LONG)
+	$(NATIVE)/bin/python $(QUICKLY) -m 'extra and $(SHORT) and not promise' $(COMPILED_PROCESSES)
+
+test-native-alone: $(NATIVE_READY)
+	$(NATIVE)/bin/python $(PYTEST) -m alone $(COMPILED)
+
+# `make test` on the newest supported Python, and on the oldest with the lowest versions of all libraries.
+test-newest-python test-oldest-libraries: $(TOOLS)
+	.ci/other-pythons $(BIN)/uv $(@:test-%=%)
+
+# The fuzzer's inputs must give equal replies and checksums on the oldest and the newest Python.
+test-same-results: $(TOOLS)
+	.ci/other-pythons $(BIN)/uv same-results $(if $(RUNS),--seeds $(RUNS)) $(if $(SEED),--seed $(SEED))
+
+# The last release's own tests, and the examples of its manual, against this version.
+test-last-release: $(TOOLS)
+	PYTHONPATH=tests $(BIN)/python -m compatibility.last_release
+
+# What succeeds at an older feature level must get the same reply at the newest one.
+test-levels: $(TEST)
+	PYTHONPATH=tests $(BIN)/python -m fuzz levels --inputs $(or $(RUNS),100) $(if $(SEED),--seed $(SEED))
+
+# New seeds of each kind of run that `make sim` leaves out, with long histories.
+sim-kinds: $(READY)
+	@RUNS=$(or $(RUNS),100) LENGTH=$(or $(LENGTH),4) $(PYTHON) .ci/run_stages.py build/sim-kinds \
+		$(foreach kind,SPLITS SPREADS LOSSES SEARCHES PROXY OUTAGES,'sim $(kind)=1')
+
+# Compares searches with a brute-force model: RUNS new seeds of the simulator, then SECONDS of the fuzzer.
+test-searches: $(TEST)
+	$(BIN)/balsadb sim --searches --runs $(or $(RUNS),1000) $(if $(SEED),--seed $(SEED))
+	PYTHONPATH=tests $(BIN)/python -m fuzz searches --seconds $(or $(SECONDS),900) --seed $(or $(SEED),$$(date +%s))
+
+# Tries each setting that the manual gives for those applications.
+test-settings: setup-programs
+	$(BIN)/python $(PYTEST) tests/redis_py/test_documented_settings.py
