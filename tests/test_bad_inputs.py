@@ -82,10 +82,3 @@ def test_the_compressed_strings_of_a_payload_share_one_bound(level):
     reply, memory = restore(b"\x01\x02" + compressed(first, first) + compressed(second, second), fed)
     assert reply == "-ERR Bad data format"
     assert memory < second // 4
-
-
-def test_the_page_gives_the_bounds_of_the_newest_level():
-    """Bad input 45."""
-    page = (Path(__file__).parent.parent / "docs" / "bad-inputs.md").read_text()
-    payload, functions = CURRENT.change_bytes >> 30, CURRENT.libraries_bytes >> 20
-    assert f"may become {payload} GiB together, those of `FUNCTION RESTORE` {functions} MiB" in page

@@ -40,7 +40,7 @@ def test_collided_keys_are_named_and_deleted_and_the_others_grow_independently(t
             await do.checkpoint()
             assert not await asyncio.to_thread(inspect.check, str(data), True)
             assert named(capsys) == COLLIDED
-            assert node.status().keys >= 0
+            assert node.status().keys == 0  # the stored count is negative
             for kind in KINDS:
                 with pytest.raises(CommandError, match=f"the key 'collided:{kind}' is damaged"):
                     await read(do, kind, f"collided:{kind}")

@@ -66,7 +66,7 @@ def _pointer(data: bytes) -> str:
     directory, _, name = current.path.rpartition("/")
     assert directory == "/data/group-0/state"
     assert name.isdigit()  # so never out of the directory
-    assert current.installed >= 0
+    assert current.installed == int(data.split()[1])
     return "CURRENT taken"
 
 

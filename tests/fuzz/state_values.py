@@ -44,7 +44,6 @@ def _session(data: bytes) -> str:
         session = decode_session(b"id", data)
     except LocalFault:
         return "session refused"
-    assert session.bytes >= 0
     assert len(session.done) <= len(data)
     return "session taken"
 

@@ -3,7 +3,7 @@
     make test-last-release
     PYTHONPATH=tests python -m compatibility.last_release tests/proxy    only some, by their paths there
 
-may_differ.toml lists the tests that need not pass, each with its reason.
+may_differ.toml lists the tests that are expected to fail, each with its reason.
 """
 
 from __future__ import annotations

@@ -24,4 +24,4 @@ def pytest_collection_modifyitems(items):
     for item in items:
         for pattern, reason in LISTS["tests"].items():
             if fnmatchcase(item.nodeid, f"tests/{pattern}"):
-                item.add_marker(pytest.mark.xfail(reason=reason, strict=False))
+                item.add_marker(pytest.mark.xfail(reason=reason, strict=True))

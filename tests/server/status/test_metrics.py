@@ -111,7 +111,7 @@ def test_the_memory_of_the_process_is_there(families):
 
 
 def test_rocksdb_is_there(families):
-    assert value(families, "balsadb_rocksdb_memtables_bytes") >= 0
+    assert value(families, "balsadb_rocksdb_memtables_bytes") > 0
 
 
 def test_checkpoints_are_counted_with_their_bytes_and_times(tmp_path):
