@@ -20,7 +20,8 @@ from typing import cast
 import hiredis
 import uvloop
 
-from harness import Server, answers, free_ports, pack_command, wait_for
+from harness import Server, answers, free_ports, pack_command
+from kit.waiting import wait_until
 from systems import START_SECONDS, System
 
 BASELINE = "baseline"
@@ -131,7 +132,9 @@ class Baseline(System):
     def start(self) -> None:
         for address, server in self._servers.items():
             server.start()
-            wait_for(partial(answers, address, "GET", "key"), START_SECONDS, f"the baseline's {server.name}")
+            wait_until(
+                partial(answers, address, "GET", "key"), START_SECONDS, f"the baseline's {server.name}"
+            )
 
     def close(self) -> None:
         for server in self._servers.values():

@@ -15,7 +15,8 @@ from pathlib import Path
 from balsadb.testing import LocalCluster
 from counted_client import CALLS, DEPTH, KEY
 from counted_cluster import FOUND, GET, MARK, OK, SET, VALUE, Load
-from harness import BenchError, answers, free_ports, resp_call, split_address, wait_for
+from harness import BenchError, answers, free_ports, resp_call, split_address
+from kit.waiting import TimedOut, wait_until
 from lockstep_relay import receive, relaying, wait_for_state
 
 PROGRAM = Path(__file__).with_name("counted_client.py")
@@ -107,7 +108,7 @@ def _started(python: Sequence[str], environment: Mapping[str, str], *arguments: 
                 with relaying(relay, node, process.pid):
                     yield Counted(process)
                 process.communicate(timeout=PATIENCE_SECONDS)
-            except (BenchError, OSError) as error:
+            except (BenchError, OSError, TimedOut) as error:
                 log.seek(0)
                 raise BenchError(f"the counted client failed: {error}\n{log.read()[-3000:]}") from None
             finally:
@@ -126,7 +127,7 @@ def run_proxied(names: Sequence[str], python: Sequence[str], environment: Mappin
     listen = f"127.0.0.1:{free_ports(1)[0]}"
     connect = partial(socket.create_connection, split_address(listen), PATIENCE_SECONDS)
     with _started(python, environment, listen) as counted, contextlib.ExitStack() as stack:
-        wait_for(partial(answers, listen, "GET", KEY), PATIENCE_SECONDS, "the proxy")
+        wait_until(partial(answers, listen, "GET", KEY), PATIENCE_SECONDS, "the proxy")
         runs = []
         for name in names:
             clients = [stack.enter_context(connect()) for _ in range(PROXIED[name].clients)]

@@ -24,16 +24,8 @@ from pathlib import Path
 import hiredis
 
 from experiment import Experiment
-from harness import (
-    BenchError,
-    Machine,
-    cpu_seconds,
-    pack_command,
-    run_main,
-    say,
-    split_address,
-    wait_for,
-)
+from harness import BenchError, Machine, cpu_seconds, pack_command, run_main, say, split_address
+from kit.waiting import wait_until
 from report import OURS, REDIS, Score, print_rows, print_scores
 from systems import Ours, Redis
 from workloads import EXPIRY, TTL_SECONDS, WORKLOADS, Workload
@@ -86,7 +78,7 @@ class Target:
             time.sleep(QUIET_SECONDS)
             return cpu_seconds(self._pid) - before < QUIET_SHARE * QUIET_SECONDS
 
-        wait_for(quiet, PATIENCE_SECONDS, "a server to become idle")
+        wait_until(quiet, PATIENCE_SECONDS, "a server to become idle")
 
     def cost(self, commands: list[bytes], operations: int) -> float:
         """Return the CPU seconds that the server takes for each operation of the commands."""
@@ -114,7 +106,7 @@ class Target:
             time.sleep(EXPIRY_POLL_SECONDS)
             return self.send([pack_command("DBSIZE")]) == 0
 
-        wait_for(removed, PATIENCE_SECONDS, "keys to expire")
+        wait_until(removed, PATIENCE_SECONDS, "keys to expire")
         return self._used_since(before) / left
 
 

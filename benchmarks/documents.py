@@ -26,7 +26,8 @@ import redis
 import postgres
 from balsadb.testing import LocalCluster
 from checkpoints import checkpoint_rates
-from harness import BenchError, answers, memory_mib, run_main, say, wait_for
+from harness import BenchError, answers, memory_mib, run_main, say
+from kit.waiting import wait_until
 from tables import PAGE, Runs, table, written
 
 BATCH = 100
@@ -73,7 +74,7 @@ class Node:
 
     def connect(self) -> Any:
         [address] = self._cluster.servers
-        wait_for(lambda: answers(address, "FT._LIST"), 600, "the node to serve")
+        wait_until(lambda: answers(address, "FT._LIST"), 600, "the node to serve")
         return redis.Redis.from_url(f"redis://{address}", protocol=2, socket_timeout=600)
 
     def write(self, client: Any, documents: list[tuple[str, str]]) -> None:

@@ -35,15 +35,8 @@ from balsadb import Clerk, ClientError, OutcomeUnknown
 from balsadb.client import ClerkOptions
 from balsadb.testing import LocalCluster
 from cutting_proxy import CuttingProxy
-from harness import (
-    BenchError,
-    Machine,
-    free_ports,
-    raft_fact,
-    resp_call,
-    run_main,
-    wait_for,
-)
+from harness import BenchError, Machine, free_ports, raft_fact, resp_call, run_main
+from kit.waiting import wait_until
 
 CALL_SECONDS = 60.0
 """A Clerk's timeout. It is longer than any injected fault, so no outcome stays unknown."""
@@ -317,7 +310,7 @@ def _heal(cluster: LocalCluster) -> None:
     cluster.start()
     cluster.wait_ready(START_SECONDS)
     serving = [node.client_address for node in cluster.nodes.values()]
-    wait_for(lambda: all(_serves(address) for address in serving), START_SECONDS, "all nodes to serve")
+    wait_until(lambda: all(_serves(address) for address in serving), START_SECONDS, "all nodes to serve")
 
 
 def _serves(address: str) -> bool:

@@ -31,7 +31,8 @@ from rich.console import Console
 from rich.table import Table
 
 from appends import Anomalies, AppendClient, judge, longest_gap
-from harness import BenchError, Machine, raft_fact, resp_call, run_main, wait_for
+from harness import BenchError, Machine, raft_fact, resp_call, run_main
+from kit.waiting import wait_until
 from loads import EtcdBench, parse_report
 from systems import Etcd, Ours
 
@@ -163,7 +164,7 @@ class Failover:
             committed = raft_fact(leader_address, "raft_commit_index")
             return raft_fact(own_address, "raft_applied_index") >= committed
 
-        wait_for(caught_up, CATCH_UP_SECONDS, f"node {node_id} to catch up after its restart")
+        wait_until(caught_up, CATCH_UP_SECONDS, f"node {node_id} to catch up after its restart")
 
     def final_reading(self) -> Anomalies:
         """Read every key from every node and check it against its ledger."""

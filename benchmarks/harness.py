@@ -27,9 +27,9 @@ import hiredis
 
 from balsadb.errors import BalsaError
 from balsadb.version import is_compiled
+from kit.waiting import TimedOut
 
 PR_SET_PDEATHSIG = 1
-POLL_SECONDS = 0.02
 SYNC_PROBE_COUNT = 200
 SYNC_PROBE_BYTES = 4096
 OUTPUT_TAIL_CHARACTERS = 1500
@@ -60,7 +60,7 @@ class Server:
         return self.process.pid
 
     def start(self) -> None:
-        """Start the process without waiting until it serves; use `wait_for` for that."""
+        """Start the process without waiting until it serves; use `wait_until` for that."""
         self.directory.mkdir(parents=True, exist_ok=True)
         # Variables such as ETCD_NAME would silently change what is measured.
         environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCD_") or "ARCH" in k}
@@ -122,7 +122,7 @@ def run_main(main: Callable[[], int | None]) -> NoReturn:
     _leave_on_signals()
     try:
         sys.exit(main())
-    except (BenchError, BalsaError, OSError) as error:
+    except (BenchError, BalsaError, OSError, TimedOut) as error:
         sys.exit(f"{Path(sys.argv[0]).stem}: {error}")
     except KeyboardInterrupt:
         sys.exit(130)
@@ -131,15 +131,6 @@ def run_main(main: Callable[[], int | None]) -> NoReturn:
 def say(sentence: str) -> None:
     """Print a progress message."""
     print(sentence, file=sys.stderr, flush=True)
-
-
-def wait_for(condition: Callable[[], bool], seconds: float, what: str) -> None:
-    """Poll until the condition holds. On timeout, raise a `BenchError` that names `what` was awaited."""
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() >= deadline:
-            raise BenchError(f"after {seconds:g} s still waiting for {what}")
-        time.sleep(POLL_SECONDS)
 
 
 def require_program(name: str, package: str) -> str:

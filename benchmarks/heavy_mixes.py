@@ -11,10 +11,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from balsadb.testing import LocalCluster
-from harness import BenchError, answers, pack_command, raft_fact, resp_call, resp_calls, wait_for
+from harness import BenchError, answers, pack_command, raft_fact, resp_call, resp_calls
 from heavy_clients import Manner, Outcomes, Request
 from heavy_data import DataSet, create_passage_index
 from heavy_reads import HeavyRead
+from kit.waiting import wait_until
 from large_values import Cap
 from light_clients import LightClients, Seen
 
@@ -69,7 +70,7 @@ def load(cluster: LocalCluster, data: DataSet) -> None:
     """Write a data set, and wait until every node has it."""
     leader = cluster.wait_leader()
     address = cluster.nodes[leader].client_address
-    wait_for(lambda: answers(address, "FT._LIST"), PATIENCE_SECONDS, "the newest feature level")
+    wait_until(lambda: answers(address, "FT._LIST"), PATIENCE_SECONDS, "the newest feature level")
     if len(cluster.nodes) == 3:
         cluster.stop(leader % 3 + 1)  # a snapshot costs this follower less CPU time than the writes
     for pipeline in _pipelines(data):
@@ -77,7 +78,7 @@ def load(cluster: LocalCluster, data: DataSet) -> None:
             if isinstance(reply, Exception):
                 raise BenchError(f"the data could not be loaded: {reply}")
     cluster.start()
-    wait_for(lambda: _serves(cluster), PATIENCE_SECONDS, "every node to answer")
+    wait_until(lambda: _serves(cluster), PATIENCE_SECONDS, "every node to answer")
 
 
 def _pipelines(data: DataSet) -> Iterator[list[bytes]]:
@@ -182,7 +183,7 @@ class Trial:
                     self._cluster.start(node.id)
             return _serves(self._cluster)
 
-        wait_for(recovered, PATIENCE_SECONDS, "every node to answer")
+        wait_until(recovered, PATIENCE_SECONDS, "every node to answer")
         self.deaths += deaths
         term = self._highest_term()
         elections = term - self._term

@@ -25,10 +25,12 @@ from typing import Any, TypeAlias
 import hiredis
 
 from balsadb.testing import LocalCluster
-from harness import POLL_SECONDS, BenchError, Machine, pack_command, run_main, say, split_address, wait_for
+from harness import BenchError, Machine, pack_command, run_main, say, split_address
+from kit.waiting import wait_until
 from report import print_rows
 
 MIB = 1024 * 1024
+POLL_SECONDS = 0.02
 PATIENCE_SECONDS = 600
 TOGETHER = 48
 """Values per reply or log entry, both of which are limited to 64 MiB."""
@@ -146,7 +148,7 @@ class Phases:
             def answers(address: str = address) -> bool:
                 return list(replies_to(address, [(b"EXISTS", b"absent")])) == [0]
 
-            wait_for(answers, PATIENCE_SECONDS, f"an answer of {address}")
+            wait_until(answers, PATIENCE_SECONDS, f"an answer of {address}")
 
     def write(self) -> None:
         """Create each value with SETRANGE, so that the log stays small and a restart replays many values."""
@@ -225,7 +227,9 @@ class Phases:
             replies = self.ask(*((b"PEXPIREAT", key, int(moment * 1000)) for key in keys))
             expect("PEXPIREAT", replies, [1] * len(keys))
         say(f"all keys expire in {moment - time.time():.0f} s")
-        wait_for(lambda: self.ask((b"DBSIZE",)) == [0], moment - time.time() + PATIENCE_SECONDS, "the expiry")
+        wait_until(
+            lambda: self.ask((b"DBSIZE",)) == [0], moment - time.time() + PATIENCE_SECONDS, "the expiry"
+        )
 
     def _restart(self) -> None:
         self.cluster.kill()

@@ -23,7 +23,8 @@ from typing import Any, Final
 from balsadb.kv.protocol.limits import READS_BYTES_MAX
 from balsadb.kv.search.aggregation.values import MEMORY_BYTES_MAX
 from balsadb.testing import LocalCluster
-from harness import BenchError, pack_command, run_main, say, split_address, wait_for
+from harness import BenchError, pack_command, run_main, say, split_address
+from kit.waiting import wait_until
 from large_values import MIB, PATIENCE_SECONDS, expect
 from report import print_rows
 from size_limits import Client
@@ -71,7 +72,7 @@ class Node:
 
     def restart(self) -> None:
         """Empty the caches and the allocator."""
-        wait_for(self._is_saved, 60, "a checkpoint")  # or the next row would write it
+        wait_until(self._is_saved, 60, "a checkpoint")  # or the next row would write it
         self.cluster.stop(timeout=PATIENCE_SECONDS)
         self.cluster.start()
         self.cluster.wait_ready()

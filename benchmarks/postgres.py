@@ -14,7 +14,8 @@ from typing import Any
 
 import psycopg
 
-from harness import BenchError, Server, cpu_seconds, free_ports, memory_mib, run_output, wait_for
+from harness import BenchError, Server, cpu_seconds, free_ports, memory_mib, run_output
+from kit.waiting import wait_until
 
 
 def programs_in(folder: Path | None) -> Path:
@@ -63,7 +64,7 @@ class Postgres:
                 )
             return bool(found)
 
-        wait_for(is_up, 600, "PostgreSQL to start")
+        wait_until(is_up, 600, "PostgreSQL to start")
         return found[0]
 
     def _end(self, number: signal.Signals) -> None:

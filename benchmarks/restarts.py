@@ -31,7 +31,8 @@ from rich.table import Table
 from appends import GET_EVERY, Anomalies, AppendClient, Ledger, judge, longest_gap
 from balsadb import Clerk
 from balsadb.errors import ClientError
-from harness import Machine, raft_fact, resp_call, run_main, wait_for
+from harness import Machine, raft_fact, resp_call, run_main
+from kit.waiting import wait_until
 from systems import Ours
 
 CLERK_SECONDS = 30.0
@@ -190,7 +191,7 @@ class Rolling:
         self.cluster.wait_ready()
         address = self.cluster.nodes[node].client_address
         committed = raft_fact(self.ours.leader_address(), "raft_commit_index")
-        wait_for(
+        wait_until(
             lambda: raft_fact(address, "raft_applied_index") >= committed,
             CATCH_UP_SECONDS,
             f"node {node} to catch up after its restart",

@@ -27,6 +27,7 @@ from balsadb.resp.parser import ARGUMENTS_MAX
 from balsadb.server.clients.dispatch.transaction import QUEUED_COMMANDS_MAX
 from balsadb.testing import LocalCluster
 from harness import BenchError, Machine, pack_command, raft_fact, run_main, say, split_address
+from kit.waiting import wait_until
 from large_values import MIB, PATIENCE_SECONDS, Cap, expect
 from report import print_rows
 
@@ -139,11 +140,14 @@ class Rows:
         goal = raft_fact(self._address, "raft_applied_index")
         for address in self._cluster.servers:
             Client(address).ask("RAFT", "SNAPSHOT")
-        deadline = time.monotonic() + PATIENCE_SECONDS
-        while any(raft_fact(address, "raft_snapshot_index") < goal for address in self._cluster.servers):
-            if time.monotonic() > deadline:
-                raise BenchError("a node writes no checkpoint")
-            time.sleep(0.1)
+        wait_until(
+            lambda: all(
+                raft_fact(address, "raft_snapshot_index") >= goal for address in self._cluster.servers
+            ),
+            PATIENCE_SECONDS,
+            "a checkpoint of each node",
+            every=0.1,
+        )
 
     def _fill(self, commands: Iterable[Sequence[str | bytes]]) -> None:
         for argv in commands:

@@ -9,8 +9,9 @@ from functools import partial
 
 from experiment import Experiment
 from footprint import look, resident
-from harness import BenchError, Server, answers, cpu_seconds, free_ports, resp_call, wait_for
+from harness import BenchError, Server, answers, cpu_seconds, free_ports, resp_call
 from idle_clients import idle_clients
+from kit.waiting import wait_until
 from loads import KEYS, PATIENCE_SECONDS, VALUE_BYTES, fill, load_resp
 from systems import START_SECONDS, Ours
 
@@ -34,7 +35,7 @@ def _start_proxy(experiment: Experiment, leader: str) -> tuple[str, int]:
     proxy = Server("the proxy", command, experiment.directory / "proxy")
     experiment.stack.callback(proxy.kill)
     proxy.start()
-    wait_for(partial(answers, address, "SET", "settled", "yes"), START_SECONDS, "the proxy")
+    wait_until(partial(answers, address, "SET", "settled", "yes"), START_SECONDS, "the proxy")
     return address, proxy.pid
 
 
@@ -102,7 +103,7 @@ class Changes:
         [leader] = ours.pids()["leader"]
         before = resident(leader)
         with idle_clients(address, IDLE_CLIENTS):
-            wait_for(lambda: _clients(address) > IDLE_CLIENTS, PATIENCE_SECONDS, "the idle connections")
+            wait_until(lambda: _clients(address) > IDLE_CLIENTS, PATIENCE_SECONDS, "the idle connections")
             each = (resident(leader) - before) / IDLE_CLIENTS
             if each > IDLE_BYTES_MAX:
                 raise BenchError(f"an idle connection takes {each:,.0f} bytes")
@@ -132,7 +133,7 @@ class Changes:
         ours.cluster.kill()
         began = time.monotonic()
         ours.cluster.start()
-        wait_for(partial(answers, ours.cluster.servers[0], "GET", "settled"), START_SECONDS, "the restart")
+        wait_until(partial(answers, ours.cluster.servers[0], "GET", "settled"), START_SECONDS, "the restart")
         self._note("from SIGKILL of all three such nodes to the first read, s", time.monotonic() - began)
 
     def _note(self, row: str, value: float) -> None:

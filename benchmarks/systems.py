@@ -27,8 +27,8 @@ from harness import (
     require_program,
     resp_calls,
     run_output,
-    wait_for,
 )
+from kit.waiting import wait_until
 from lan import Lan, LanCluster
 
 START_SECONDS = 60.0
@@ -144,7 +144,7 @@ class Ours(System):
             time.sleep(REST_SECONDS)
             return sum(map(cpu_seconds, pids)) - before < REST_SHARE_MAX * (time.monotonic() - began)
 
-        wait_for(resting, REST_SECONDS_MAX, "our nodes to have nothing left to do")
+        wait_until(resting, REST_SECONDS_MAX, "our nodes to have nothing left to do")
 
     def _settle(self) -> None:
         def settled() -> bool:
@@ -153,7 +153,7 @@ class Ours(System):
             serving = all(answers(a, "SET", "settled", "yes") for a in self.cluster.servers)
             return serving and self.leader() == before
 
-        wait_for(settled, START_SECONDS, "our cluster to settle on a leader")
+        wait_until(settled, START_SECONDS, "our cluster to settle on a leader")
 
 
 class Etcd(System):
@@ -234,7 +234,7 @@ class Etcd(System):
             found[:] = [before]
             return self.leader() == before
 
-        wait_for(settled, START_SECONDS, "etcd to settle on a leader")
+        wait_until(settled, START_SECONDS, "etcd to settle on a leader")
         return found[0]
 
 
@@ -300,7 +300,7 @@ class Redis(System):
             self.server.check()
             return answers(self.address, "SET", "settled", "yes")
 
-        wait_for(serving, START_SECONDS, "redis-server to serve")
+        wait_until(serving, START_SECONDS, "redis-server to serve")
 
 
 class Valkey(System):
@@ -357,4 +357,4 @@ class Valkey(System):
             commands = [pack_command("SET", "settled", "yes"), pack_command("WAIT", "2", "500")]
             return answers(self.address, "PING") and resp_calls(self.address, commands, START_SECONDS)[1] == 2
 
-        wait_for(replicating, START_SECONDS, "both replicas of Valkey to follow")
+        wait_until(replicating, START_SECONDS, "both replicas of Valkey to follow")

@@ -17,7 +17,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
-from harness import run_main, say, wait_for
+from harness import run_main, say
+from kit.waiting import wait_until
 from passages import Kind, Passage, draw_queries, passages
 from tables import PAGE, Runs, median_and_range, table, written
 from text_engines import BEST, FTS5, OURS, POSTGRES, TANTIVY, Engine, started
@@ -45,7 +46,7 @@ def wait_until_idle(engine: Engine) -> float:
         readings.append(engine.cpu_seconds())
         return readings[-1] - readings[-2] < IDLE_SHARE
 
-    wait_for(is_idle, 300, "background work to end")
+    wait_until(is_idle, 300, "background work to end")
     return readings[-1] - readings[-2]
 
 

@@ -19,7 +19,8 @@ import redis
 import postgres
 from balsadb.testing import LocalCluster
 from balsadb.version import __version__, is_compiled
-from harness import cpu_seconds, memory_mib, raft_fact, resp_call, wait_for
+from harness import cpu_seconds, memory_mib, raft_fact, resp_call
+from kit.waiting import wait_until
 from passages import Kind, Passage
 
 OURS = "BalsaDB"
@@ -110,7 +111,7 @@ class Node(Engine):
         [address] = self._cluster.servers
         applied = raft_fact(address, "raft_applied_index")
         self._client.execute_command("RAFT", "SNAPSHOT")
-        wait_for(lambda: raft_fact(address, "raft_snapshot_index") >= applied, 600, "a checkpoint")
+        wait_until(lambda: raft_fact(address, "raft_snapshot_index") >= applied, 600, "a checkpoint")
 
     def _search(self, query: str, *options: str | int) -> Any:
         return self._client.execute_command(b"FT.SEARCH", "passages", query, *options)

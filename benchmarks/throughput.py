@@ -24,6 +24,7 @@ from pathlib import Path
 
 from balsadb.errors import BalsaError
 from harness import BenchError, Machine, cpu_seconds, run_main
+from kit.waiting import TimedOut
 from lan import Lan
 from loads import COMMANDS, KEYS, VALUE_BYTES, EtcdBench, Result, fill, load_resp
 from report import PLAIN, Cell, Findings, Measurement, judge, print_scores, print_table
@@ -211,7 +212,7 @@ def measure(bench: Bench, cell: Cell, what: str, findings: Findings, say: Callab
     """Measure a cell once, and record and print the result or the failure."""
     try:
         measurement, steady = bench.measure(cell)
-    except (BenchError, BalsaError) as error:
+    except (BenchError, BalsaError, TimedOut) as error:
         findings.failures.append(f"{what}: {error}")
         say(f"{what}: FAILED: {error}")
         return

@@ -28,7 +28,8 @@ import redis
 import postgres
 from balsadb.testing import LocalCluster
 from embeddings import embeddings
-from harness import answers, cpu_seconds, memory_mib, run_main, say, wait_for
+from harness import answers, cpu_seconds, memory_mib, run_main, say
+from kit.waiting import wait_until
 from tables import PAGE, Runs, table, written
 
 NEAREST = 10
@@ -71,7 +72,7 @@ class Node:
 
     def connect(self) -> Any:
         [address] = self._cluster.servers
-        wait_for(lambda: answers(address, "FT._LIST"), 600, "the node to serve")
+        wait_until(lambda: answers(address, "FT._LIST"), 600, "the node to serve")
         return redis.Redis.from_url(f"redis://{address}", protocol=2, socket_timeout=600)
 
     def load(self, client: Any, vectors: Any) -> None:

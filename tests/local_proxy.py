@@ -9,13 +9,13 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import time
 import urllib.request
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from balsadb.testing import KEEP_LOGS, _choose_ports
+from kit.waiting import comes_true
 
 
 @dataclass
@@ -45,11 +45,9 @@ def local_proxy(
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
         proxy = LocalProxy(process, port, f"http://127.0.0.1:{http}", Path(output.name))
         try:
-            end = time.monotonic() + 120
-            while "event=ready" not in (log := proxy.log.read_text()):
-                if process.poll() is not None or time.monotonic() > end:
-                    raise RuntimeError(f"the proxy did not start: {log}")
-                time.sleep(0.05)
+            comes_true(lambda: "event=ready" in proxy.log.read_text() or process.poll() is not None, 120)
+            if "event=ready" not in (log := proxy.log.read_text()):
+                raise RuntimeError(f"the proxy did not start: {log}")
             yield proxy
             if "event=unexpected" in (log := proxy.log.read_text()):
                 raise RuntimeError(f"the proxy raised an exception: {log}")

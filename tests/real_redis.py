@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from installed import require
+from kit.waiting import wait_until
 
 
 @contextlib.contextmanager
@@ -20,7 +21,7 @@ def real_redis(directory: Path, *options: str) -> Iterator[int]:
     settings += ["--dir", str(directory), "--logfile", str(directory / "log"), *options]
     process = subprocess.Popen([program, *settings], stdout=subprocess.DEVNULL)
     try:
-        _wait_for(port, process)
+        wait_until(lambda: answers(port, process, directory / "log"), 300, "redis-server", every=0.005)
         yield port
     finally:
         process.terminate()
@@ -35,13 +36,10 @@ def free_port() -> int:
     return port
 
 
-def _wait_for(port: int, process: subprocess.Popen[bytes]) -> None:
-    while True:
-        assert process.poll() is None, "redis-server did not start"
-        try:
-            with socket.create_connection(("127.0.0.1", port), 5) as connection:
-                connection.sendall(b"PING\r\n")
-                if connection.recv(64).startswith(b"+PONG"):
-                    return
-        except OSError:
-            continue
+def answers(port: int, process: subprocess.Popen[bytes], log: Path) -> bool:
+    """Tell whether a Redis serves. It must not have exited."""
+    assert process.poll() is None, f"redis-server did not start: {log.exists() and log.read_text()}"
+    with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 5) as connection:
+        connection.sendall(b"PING\r\n")
+        return connection.recv(64).startswith((b"+PONG", b"-NOAUTH"))
+    return False

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from e2e.load import wait_until
 from installed import require
+from kit.waiting import wait_until
 
 STAGES = Path(__file__).parents[2] / ".ci/run_stages.py"
 MAKEFILE = """

@@ -15,6 +15,7 @@ from balsadb.cli.bench.loops import Load
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.resp.parser import CommandParser
+from kit.waiting import comes_true
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
@@ -233,9 +234,7 @@ def test_a_cluster_that_names_no_leader_is_a_sentence(run, server):
 
 def test_ctrl_c_prints_what_was_measured_and_removes_the_keys(server):
     process = begin(server.server, "--operation", "set", "--operation", "get", "--seconds", "60")
-    deadline = time.monotonic() + 30
-    while len(server.commands) < 200 and time.monotonic() < deadline:
-        time.sleep(0.01)
+    comes_true(lambda: len(server.commands) >= 200, 30)
     os.kill(process.pid, signal.SIGINT)
     status, out, err = finish(process)
     assert (status, err) == (130, "")

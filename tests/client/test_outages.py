@@ -12,9 +12,9 @@ import balsadb.redis
 from balsadb import BlockingClerk
 from balsadb.errors import CommandError, LeaseLost, NoServer
 from balsadb.testing import LocalCluster, free_ports
-from e2e.load import wait_until
 from e2e.shard_tools import split
 from e2e.test_backup import succeed
+from kit.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 

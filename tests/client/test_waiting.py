@@ -13,6 +13,7 @@ from balsadb import BlockingClerk, Clerk, ClerkOptions
 from balsadb.errors import ClientError
 from balsadb.kv.protocol.limits import SESSION_WINDOW
 from balsadb.testing import LocalCluster
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 SOON = ClerkOptions(wait_interval=0.2)
@@ -36,13 +37,6 @@ def waiting(servers):
     """Return how many commands wait at the server."""
     with BlockingClerk(servers) as clerk:
         return int(clerk.execute("INFO", "clients").split(b"blocked_clients:")[1].split()[0])
-
-
-def until(condition):
-    end = time.monotonic() + 10
-    while not condition():
-        assert time.monotonic() < end
-        time.sleep(0.01)
 
 
 @pytest.mark.alone
@@ -92,7 +86,7 @@ def test_a_wait_ends_with_its_time(make_clerk, servers):
 def test_entries_of_a_stream_that_come_between_two_attempts_are_not_missed(servers):
     with BlockingClerk(servers, options=SOON) as clerk, ThreadPoolExecutor() as threads:
         reading = threads.submit(clerk.xread, {"s": "$"}, None, 0)
-        until(lambda: waiting(servers))
+        wait_until(lambda: waiting(servers), 10)
         time.sleep(0.5)
         id = clerk.xadd("s", {"f": "v"})
         assert reading.result(5) == [[b"s", [(id, {b"f": b"v"})]]]
@@ -107,19 +101,19 @@ def test_a_task_that_is_cancelled_leaves_its_element_to_others(servers):
             assert await clerk.blpop("q") == (b"q", b"a")
 
     asyncio.run(run())
-    until(lambda: not waiting(servers))
+    wait_until(lambda: not waiting(servers), 10)
 
 
 def test_a_wait_for_replicas_holds_up_no_other_call(servers):
     async def run():
         async with Clerk(servers) as clerk:
             stuck = asyncio.create_task(clerk.execute("WAIT", 5, 0))
-            await asyncio.to_thread(until, lambda: waiting(servers))
+            await asyncio.to_thread(wait_until, lambda: waiting(servers), 10)
             assert await clerk.increment("n") == 1
             stuck.cancel()
 
     asyncio.run(run())
-    until(lambda: not waiting(servers))
+    wait_until(lambda: not waiting(servers), 10)
 
 
 def test_closing_ends_waits(servers):
@@ -142,11 +136,11 @@ def test_closing_ends_waits(servers):
 
     thread = threading.Thread(target=wait)
     thread.start()
-    until(lambda: waiting(servers))
+    wait_until(lambda: waiting(servers), 10)
     clerk.close()
     thread.join(5)
     assert "the Clerk was closed" in errors[0]
-    until(lambda: not waiting(servers))
+    wait_until(lambda: not waiting(servers), 10)
 
 
 def test_many_pops_in_turn_use_one_connection_more(servers):

@@ -22,7 +22,7 @@ from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from compatibility.named_shards import HOME, address_of, named_shards
 from compatibility.recording import FAR_MS, LOG_BYTES, TTL_MS, as_json, back_up, pack, write_expected
-from e2e.load import wait_until
+from kit.waiting import wait_until
 
 SHARDS = [HOME, "split", "spread"]
 DATABASES = 0, 1, 2

@@ -17,6 +17,7 @@ from balsadb.client.tools.contact import Contact
 from balsadb.server.node import Node
 from balsadb.util.address import parse_address
 from balsadb.version import __version__
+from kit.waiting import until
 from server.lone_node import lone_node
 
 Words = tuple[str | int, ...]
@@ -55,8 +56,7 @@ class Client:
         """Wait until the state on disk has all that is applied."""
         applied = self._node.replica.machine.applied_index
         await self("RAFT", "SNAPSHOT")
-        while self._node.status().snapshot_index < applied:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await until(lambda: self._node.status().snapshot_index >= applied)
 
     async def back_up(self, file: Path) -> None:
         """Write a backup. That makes a checkpoint, so pack the data directory first."""

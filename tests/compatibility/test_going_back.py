@@ -19,10 +19,10 @@ from balsadb.testing import LocalCluster
 from compatibility.releases import LAST, serve_of, sources
 from compatibility.test_upgrade import ask
 from compatibility.test_upgrade_to_shards import appended, appending
-from e2e.load import wait_until
 from e2e.splits import all_data, fill, split
 from e2e.test_ancestors import lineage
 from e2e.test_backup import balsadb, succeed
+from kit.waiting import wait_until
 
 LEVELS = {"0.5.0": 5, "0.6.0": 6}
 """The feature level of each release that a cluster can go back to."""

@@ -13,6 +13,7 @@ import pytest
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
 from certificates import certificates, client_tls, server_settings
+from kit.waiting import until
 from server.lone_node import lone_node
 
 pytestmark = pytest.mark.extra
@@ -47,8 +48,7 @@ def test_a_node_gives_its_open_connections_oldest_first(tmp_path):
             for writer in writers:
                 writer.close()
                 await writer.wait_closed()
-            while node.clients():  # noqa: ASYNC110
-                await asyncio.sleep(0.005)
+            await until(lambda: not node.clients())
 
     asyncio.run(play())
 

@@ -21,8 +21,9 @@ import pytest
 from balsadb import Clerk
 from balsadb.testing import LocalCluster
 from compatibility.releases import LAST, LAST_WITHOUT_FINISH, RELEASES, serve_of, sources
-from e2e.load import Appender, Connection, expected, wait_until
+from e2e.load import Appender, Connection, expected
 from installed import unpack
+from kit.waiting import wait_until
 
 CALLS_ITSELF = {"0.4.0": "0.3.0"}
 FIRST = "0.1.0"

@@ -12,9 +12,10 @@ import pytest
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
 from compatibility.releases import LAST, serve_of, sources
-from e2e.load import expected, wait_until
+from e2e.load import expected
 from e2e.splits import all_data, fill, restored, split
 from e2e.test_backup import succeed
+from kit.waiting import wait_until
 from spreads import spread_over
 
 APPENDS = 20

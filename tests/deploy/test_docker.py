@@ -24,8 +24,8 @@ from balsadb.server.http import server as http
 from balsadb.testing import free_ports
 from balsadb.util.address import parse_address
 from deploy.settings import parse_serve
-from e2e.load import wait_until
 from installed import require
+from kit.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
 

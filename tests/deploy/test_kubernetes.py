@@ -12,8 +12,8 @@ import pytest
 from deploy.chart import CHART, parent_chart
 from deploy.kubernetes import cert_manager
 from deploy.kubernetes.cluster import PAGE, SECONDS, Cluster
-from e2e.load import wait_until
 from installed import require
+from kit.waiting import wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 

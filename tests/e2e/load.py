@@ -159,11 +159,3 @@ def read_everywhere(addresses: Sequence[str], key: bytes) -> list[bytes | None]:
         values.append(connection.call(b"GET", key))
         connection.close()
     return values
-
-
-def wait_until(condition, timeout: float, what: str) -> None:
-    """Wait for a condition; fail with a sentence when it does not come true."""
-    deadline = time.monotonic() + timeout
-    while not condition():
-        assert time.monotonic() < deadline, f"{what} not within {timeout:g} s"
-        time.sleep(0.02)

@@ -23,8 +23,9 @@ from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.sim.history import Action, Operation
 from balsadb.testing import LocalCluster
 from e2e.link_proxy import Links
-from e2e.load import Connection, wait_until
+from e2e.load import Connection
 from e2e.shared_load import SharedLoad
+from kit.waiting import wait_until
 
 ELECTION_TIMEOUT_SECONDS = 0.3
 SETTINGS = {

@@ -13,7 +13,7 @@ import redis
 
 from balsadb.testing import EXIT_WITH_STDIN
 from balsadb.util.address import parse_address
-from e2e.load import wait_until
+from kit.waiting import wait_until
 
 
 class Service:

@@ -11,9 +11,9 @@ from pathlib import Path
 import redis
 
 from balsadb.testing import LocalCluster
-from e2e.load import wait_until
 from e2e.shard_tools import split, status_of
 from e2e.small_disk import KIB, Disk
+from kit.waiting import wait_until
 
 SECONDS_MAX = 60.0
 WITHOUT_TIMER = """

@@ -22,8 +22,8 @@ import redis
 
 from balsadb import BlockingClerk, CommandError
 from balsadb.testing import LocalCluster
-from e2e.load import wait_until
 from e2e.small_disk import KIB, Disk
+from kit.waiting import wait_until
 
 MIB = KIB * KIB
 VALUE = os.urandom(50_000)

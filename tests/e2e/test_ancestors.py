@@ -9,9 +9,9 @@ import redis
 
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
-from e2e.load import wait_until
 from e2e.splits import restored, split
 from e2e.test_backup import succeed
+from kit.waiting import wait_until
 
 
 def lineage(server: str) -> tuple[bytes, set[bytes]]:

@@ -14,7 +14,8 @@ import pytest
 from balsadb.storage.directory.meta import decode_meta
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
-from e2e.load import Connection, wait_until
+from e2e.load import Connection
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.long
 

@@ -17,7 +17,8 @@ import pytest
 import s3_server
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
-from e2e.load import Connection, call, expected, read_everywhere, start_appenders, wait_until
+from e2e.load import Connection, call, expected, read_everywhere, start_appenders
+from kit.waiting import wait_until
 
 OK = (b"OK", "OK")
 LEADERLESS = {"CLUSTERDOWN", "TRYAGAIN", "LOADING"}

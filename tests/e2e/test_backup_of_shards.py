@@ -16,9 +16,9 @@ from balsadb.storage.backup.file import verify_backup
 from balsadb.storage.backup.listing import find_saved
 from balsadb.testing import LocalCluster
 from certificates import client_tls, server_settings
-from e2e.load import wait_until
 from e2e.splits import all_data, fill, restored, split
 from e2e.test_backup import balsadb, succeed
+from kit.waiting import wait_until
 from spreads import await_sweeps
 
 LIBRARY = "#!lua name=l\nredis.register_function('f', function() return 7 end)"

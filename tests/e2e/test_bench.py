@@ -3,11 +3,11 @@
 import json
 import subprocess
 import sys
-import time
 
 import pytest
 
 from balsadb import BlockingClerk
+from kit.waiting import comes_true
 
 pytestmark = pytest.mark.long
 
@@ -39,9 +39,7 @@ def test_clients_of_a_node_that_dies_go_on_at_another(cluster):
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     try:
         with BlockingClerk(cluster.servers) as clerk:
-            deadline = time.monotonic() + 30
-            while not clerk.execute("DBSIZE") and time.monotonic() < deadline:
-                time.sleep(0.05)
+            comes_true(lambda: clerk.execute("DBSIZE"), 30)
         leader = cluster.wait_leader()
         dead = next(id for id in cluster.nodes if id != leader)
         cluster.kill(dead)

@@ -14,8 +14,8 @@ from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.test_cluster_clients import LIBRARY, direct, heard, listening
 from e2e.test_real_clients import node_with_clients
-from e2e.test_shards import eventually
 from installed import require
+from kit.waiting import wait_until
 from real_redis import free_port, real_redis
 from spreads import spread_over
 
@@ -68,7 +68,7 @@ def start_redis_cluster(stack, directory):
         ask(master, "CLUSTER", "ADDSLOTSRANGE", first, first + 8191)
         name = ask(master, "CLUSTER", "MYID")
         for replica in replicas:
-            eventually(lambda name=name, replica=replica: name in ask(replica, "CLUSTER", "NODES"))
+            wait_until(lambda name=name, replica=replica: name in ask(replica, "CLUSTER", "NODES"))
             ask(replica, "CLUSTER", "REPLICATE", name)
     return servers
 
@@ -82,7 +82,7 @@ def await_topology(servers):
         is_ok = b"cluster_state:ok" in ask(server, "CLUSTER", "INFO")
         return is_ok and nodes == set(servers) and tuple(one[2][1] for one in ranges)
 
-    eventually(lambda: len(views := set(map(offered, servers))) == 1 and all(views))
+    wait_until(lambda: len(views := set(map(offered, servers))) == 1 and all(views))
 
 
 def topology(server):

@@ -9,6 +9,7 @@ import re
 import signal
 import threading
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -22,6 +23,7 @@ from balsadb.storage.state.rocksdb import StateStore
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.buggy import buggy_command
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.extra
 
@@ -38,16 +40,7 @@ def at(cluster, node: int) -> redis.Redis:
     return redis.Redis(host, port, socket_timeout=30, retry=Retry(NoBackoff(), 0))
 
 
-def until(condition, seconds: float = 60):
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        try:
-            if found := condition():
-                return found
-        except redis.RedisError:
-            pass
-        time.sleep(0.02)
-    raise AssertionError("it did not come to that")
+until = partial(wait_until, despite=redis.RedisError)
 
 
 def log_of(cluster, node: int) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from contextlib import suppress
 
 import pytest
@@ -12,13 +11,7 @@ from balsadb import BlockingClerk, Clerk, CommandError, OutcomeUnknown
 from balsadb.client import ClerkOptions
 from balsadb.client.tools.ask import ask, pairs
 from balsadb.util.address import parse_address
-
-
-def wait_until(condition, seconds=20.0):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, "the time is over"
-        time.sleep(0.05)
+from kit.waiting import wait_until
 
 
 def session_id(clerk):
@@ -84,7 +77,7 @@ def test_an_idle_asyncio_clerk_keeps_its_session_and_a_forgotten_one_loses_it(sh
         async with Clerk(shared_cluster.servers, options=options) as clerk:
             await clerk.put("k", "v")
             kept = session_id(clerk)
-            await asyncio.to_thread(wait_until, lambda: left_ms(shared_cluster, lost) is None)
+            await asyncio.to_thread(wait_until, lambda: left_ms(shared_cluster, lost) is None, 20)
             assert left_ms(shared_cluster, kept) is not None
             await clerk.append("k", "w")
             assert session_id(clerk) == kept

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
 from balsadb import BlockingClerk
@@ -11,15 +9,9 @@ from balsadb.client import ClerkOptions
 from balsadb.client.tools.ask import ask, pairs
 from balsadb.errors import ClientError
 from balsadb.util.address import parse_address
+from kit.waiting import wait_until
 
 WAIT_SECONDS = 40.0
-
-
-def wait_until(condition):
-    deadline = time.monotonic() + WAIT_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline, "the time is over"
-        time.sleep(0.05)
 
 
 def voters(cluster):
@@ -47,7 +39,7 @@ def test_a_clerk_follows_the_members_until_none_is_left_that_it_was_given(cluste
                 write()
                 return condition()
 
-            wait_until(written_and_true)
+            wait_until(written_and_true, WAIT_SECONDS)
 
         for old, new in ((1, 4), (2, 5), (3, 6)):
             cluster.join(new)

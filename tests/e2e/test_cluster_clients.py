@@ -14,8 +14,9 @@ from balsadb.errors import CommandError
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.splits import split
-from e2e.test_shards import eventually, shard
+from e2e.test_shards import shard
 from e2e.test_spreading import HIGH, LOW
+from kit.waiting import wait_until
 from spreads import spread_over
 
 pytestmark = pytest.mark.extra
@@ -69,7 +70,7 @@ def test_each_subscriber_gets_each_message_once_and_in_order(shards, at, protoco
                     together.set(key, number).get(key)
             assert together.execute()[7:11] == [3, True, b"7", 3]
         assert [heard(one, 120) for one in (first, second, third)] == [numbers * 2] * 3
-    eventually(lambda: at.other.publish("news", "") == 0)
+    wait_until(lambda: at.other.publish("news", "") == 0)
 
 
 def test_a_message_right_after_a_subscription_arrives(at):
@@ -91,7 +92,7 @@ def test_a_write_does_not_overtake_a_message_of_its_connection(shards, at):
         before = at.other.get(HIGH)
         at.home.client_unpause()
         assert before == b"old"
-        eventually(lambda: at.other.get(HIGH) == b"new")
+        wait_until(lambda: at.other.get(HIGH) == b"new")
 
 
 def test_a_pattern_gets_no_notifications_of_another_shard(at):
@@ -224,12 +225,12 @@ def test_no_subscriber_stays_deaf_when_nodes_of_home_freeze_or_die():
                 fail(used.id)
                 with pytest.raises(redis.ConnectionError):
                     heard(listener)
-                eventually(lambda used=used: not is_offered(used))
+                wait_until(lambda used=used: not is_offered(used))
                 assert heard(listener) == [1]
                 client.publish("news", "again")
                 assert heard(listener) == [b"again"]
                 mend(used.id)
-                eventually(lambda used=used: is_offered(used))
+                wait_until(lambda used=used: is_offered(used))
             home.kill()
             with pytest.raises(redis.ConnectionError):
                 heard(listener)

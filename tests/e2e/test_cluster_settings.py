@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 from redis import Redis, ResponseError
+
+from kit.waiting import wait_until
 
 
 def node(address: str) -> Redis:
@@ -16,10 +16,7 @@ def node(address: str) -> Redis:
 def test_the_step_budget_is_set_through_one_node_for_all(shared_cluster):
     setting, running, _ = map(node, shared_cluster.servers)
     # A new cluster is ready shortly before it reaches the feature level that has this setting.
-    deadline = time.monotonic() + 30
-    while not (setting.config_get("script-max-steps") and running.config_get("script-max-steps")):
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: setting.config_get("script-max-steps") and running.config_get("script-max-steps"), 30)
     [former] = setting.config_get("script-max-steps").values()
     setting.config_set("script-max-steps", 100_000)
     try:

@@ -9,7 +9,8 @@ import pytest
 
 from balsadb.testing import LocalCluster, LocalNode
 from balsadb.util.address import parse_address
-from e2e.load import call, wait_until
+from e2e.load import call
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.long
 

@@ -21,8 +21,9 @@ from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.sim.history import Action, Operation
 from balsadb.storage.repair.inspect import inspect
 from balsadb.testing import LocalCluster, LocalNode
-from e2e.load import call, wait_until
+from e2e.load import call
 from e2e.shared_load import SharedLoad
+from kit.waiting import wait_until
 from storage.damage import damage
 from tiers import few
 

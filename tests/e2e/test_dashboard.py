@@ -12,6 +12,7 @@ import redis
 
 from balsadb.testing import LocalCluster
 from e2e.browser import SOON_MS, expect
+from kit.waiting import comes_true
 
 pytestmark = pytest.mark.long
 
@@ -140,9 +141,7 @@ def test_the_page_sends_requests_only_to_its_own_node(shared_cluster, opened):
 
 def test_curves_begin_with_what_was_before_the_page(shared_cluster, opened):
     node = shared_cluster.nodes[1]
-    deadline = time.monotonic() + 15
-    while status_of(node)["uptime_ms"] < 5_000 and time.monotonic() < deadline:
-        time.sleep(0.05)
+    comes_true(lambda: status_of(node)["uptime_ms"] >= 5_000, 15)
     page = opened(node)
     expect(page.locator("#live")).to_have_text("live", timeout=SOON_MS)
     for member in shared_cluster.nodes:

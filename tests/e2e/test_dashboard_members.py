@@ -11,7 +11,8 @@ from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.browser import SOON_MS, expect
 from e2e.test_dashboard_commands import PASSWORD, go
-from e2e.test_membership import status_of, voters, wait_until
+from e2e.test_membership import status_of, voters
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.long
 
@@ -54,7 +55,7 @@ def test_a_member_is_added_replaced_and_removed(opened):
         assert submit(page, "Add a node").startswith("Add node 2")
         expect(said).to_contain_text("The change has begun", timeout=SOON_MS)
         cluster.start(2)
-        wait_until(lambda: voters(cluster) == [1, 2], "node 2 does not vote")
+        wait_until(lambda: voters(cluster) == [1, 2], 30, "node 2 does not vote")
 
         change.select_option("REPLACE")
         page.get_by_label("Node that leaves").select_option("2")
@@ -62,7 +63,7 @@ def test_a_member_is_added_replaced_and_removed(opened):
         assert submit(page, "Replace a node").startswith("Replace node 2 by node 3")
         expect(said).to_contain_text("The change has begun", timeout=SOON_MS)
         cluster.start(3)
-        wait_until(lambda: voters(cluster) == [1, 3], "node 3 has not replaced node 2")
+        wait_until(lambda: voters(cluster) == [1, 3], 30, "node 3 has not replaced node 2")
 
         change.select_option("REMOVE")
         page.get_by_label("Node that leaves").select_option("3")
@@ -103,7 +104,7 @@ def test_the_page_of_a_node_that_waits_to_be_added_says_so_and_lists_the_members
         with redis.Redis.from_url(f"redis://{cluster.servers[0]}") as client:  # a change that holds up others
             client.execute_command("RAFT", "ADD", 2, absent.peer_address, absent.client_address)
         waiting = cluster.join(3, through=1)
-        wait_until(lambda: answers(waiting), "node 3 has no HTTP port")
+        wait_until(lambda: answers(waiting), 30, "node 3 has no HTTP port")
         page = opened(waiting)
         expect(page.locator("#headline")).to_contain_text("Node 3 is not a member", timeout=SOON_MS)
         go(page, "cluster")

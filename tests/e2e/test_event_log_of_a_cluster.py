@@ -13,7 +13,7 @@ from balsadb import BlockingClerk
 from balsadb.server.telemetry.event_log import BURST, LINES_PER_SECOND
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
-from e2e.load import wait_until
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.extra
 

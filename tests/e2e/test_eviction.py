@@ -4,7 +4,7 @@ import pytest
 import redis
 
 from balsadb.testing import LocalCluster
-from proxy.wire import eventually
+from kit.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 LIMIT = 200_000
@@ -19,7 +19,7 @@ def test_a_cache_stays_bounded_through_a_followers_reads_and_restarts():
     with LocalCluster(nodes=3, settings=settings) as cluster:
         follower = cluster.wait_leader() % 3 + 1
         cache, tasks = connect(cluster, follower, 1), connect(cluster, follower, 0)
-        eventually(lambda: cache.config_get("maxmemory-db1") == {"maxmemory-db1": str(LIMIT)})
+        wait_until(lambda: cache.config_get("maxmemory-db1") == {"maxmemory-db1": str(LIMIT)})
         tasks.set("lock", "mine", ex=1000)
         cache.set("hot", "x")
         for batch in range(100):
@@ -48,9 +48,9 @@ def test_a_database_that_is_larger_than_the_record_cache_keeps_its_size_when_key
     settings |= {"cache_bytes": "16MiB", "snapshot_log_bytes": "4MiB"}
     with LocalCluster(nodes=3, settings=settings) as cluster:
         cache = connect(cluster, cluster.wait_leader() % 3 + 1, 0)
-        eventually(lambda: cache.config_get("maxmemory") == {"maxmemory": str(limit)})
+        wait_until(lambda: cache.config_get("maxmemory") == {"maxmemory": str(limit)})
         for start in 3 * [*range(0, 10_000, 100)]:
             cache.mset({f"k{number:04}": value for number in range(start, start + 100)})
-        eventually(lambda: cache.info()["used_memory_db0"] <= limit)
+        wait_until(lambda: cache.info()["used_memory_db0"] <= limit)
         assert cache.info()["used_memory_db0"] == 1_000 * cache.dbsize() > 0.9 * limit
         assert cache.exists("k0000", "k9999") == 1

@@ -19,6 +19,7 @@ from balsadb import Clerk
 from balsadb.testing import LocalCluster, free_ports
 from cutting_proxy import CuttingProxy
 from e2e.load import expected, read_everywhere
+from kit.waiting import until
 from local_proxy import local_proxy
 from redis_py.direct import count_direct_commands
 
@@ -51,9 +52,7 @@ class Writer:
 
 async def progress(writers: list[Writer]) -> None:
     goals = [writer.acknowledged + STEP for writer in writers]
-    for writer, goal in zip(writers, goals, strict=True):
-        while writer.acknowledged < goal:  # noqa: ASYNC110 (the writers don't know of the test)
-            await asyncio.sleep(0.01)
+    await until(lambda: all(writer.acknowledged >= goal for writer, goal in zip(writers, goals, strict=True)))
 
 
 async def inject_faults(cluster: LocalCluster, writers: list[Writer]) -> None:

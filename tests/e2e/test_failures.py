@@ -17,7 +17,8 @@ from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.link_proxy import cluster_behind_proxies
-from e2e.load import Connection, expected, read_everywhere, start_appenders, wait_until
+from e2e.load import Connection, expected, read_everywhere, start_appenders
+from kit.waiting import wait_until
 from tiers import few
 
 

@@ -16,8 +16,9 @@ import pytest
 
 from balsadb.testing import LocalCluster
 from e2e import shared_disk, small_disk, small_disks
-from e2e.load import Connection, expected, read_everywhere, start_appenders, wait_until
+from e2e.load import Connection, expected, read_everywhere, start_appenders
 from e2e.small_disk import with_mounts
+from kit.waiting import wait_until
 from tiers import few
 
 KIB = 1024

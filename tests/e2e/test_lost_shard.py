@@ -11,10 +11,10 @@ import redis
 
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster, free_ports
-from e2e.load import wait_until
 from e2e.splits import fill, restored, split
 from e2e.test_backup import balsadb, succeed
 from e2e.test_replaced_home import KEY, answer, connect, wait_for
+from kit.waiting import wait_until
 
 
 def lose(shard: LocalCluster, keep_in) -> None:

@@ -17,6 +17,7 @@ from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.load import Connection, start_appenders
 from e2e.shared_load import SharedLoad
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.extra
 
@@ -63,13 +64,6 @@ def voters(cluster: LocalCluster) -> list[int]:
     """Return the voters; none while a joint configuration is in force."""
     status = status_of(cluster, cluster.wait_leader())
     return [] if status["outgoing_voters"] else status["voters"]
-
-
-def wait_until(condition, what: str) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.02)
 
 
 def longest_gap(load: SharedLoad, began: float, ended: float) -> float:
@@ -175,7 +169,9 @@ def test_a_node_that_was_dead_when_it_was_removed_learns_of_it_and_serves_no_cli
     leader = cluster.wait_leader()
     dead = next(node for node in cluster.nodes if node != leader)
     # Before that it can't tell its own cluster from another one that answers at the same addresses.
-    wait_until(lambda: status_of(cluster, dead)["cluster_id"], "it never hears of its cluster's id")
+    wait_until(
+        lambda: status_of(cluster, dead)["cluster_id"], WAIT_SECONDS, "it never hears of its cluster's id"
+    )
     cluster.kill(dead)
     balsadb(cluster, "member", "remove", str(dead))
     cluster.start(dead)
@@ -188,7 +184,7 @@ def test_a_node_that_was_dead_when_it_was_removed_learns_of_it_and_serves_no_cli
             return "was removed from this cluster" in str(error)
         raise AssertionError("a removed node has served a read")
 
-    wait_until(told, "it never learns that it was removed")
+    wait_until(told, WAIT_SECONDS, "it never learns that it was removed")
     term = status_of(cluster, cluster.wait_leader())["term"]
     assert voters(cluster) == sorted(set(cluster.nodes) - {dead})
     assert status_of(cluster, cluster.wait_leader())["term"] == term
@@ -198,11 +194,15 @@ def test_a_wiped_directory_under_a_known_id_is_refused_and_does_no_harm(cluster)
     import shutil
 
     node = cluster.join(4)
-    wait_until(lambda: voters(cluster) == [1, 2, 3, 4], "node 4 is never a voter")
+    wait_until(lambda: voters(cluster) == [1, 2, 3, 4], WAIT_SECONDS, "node 4 is never a voter")
     cluster.kill(4)
     shutil.rmtree(node.data_dir)
     cluster.start(4)
-    wait_until(lambda: "is not what this cluster knows" in node.log_path.read_text(), "no peer refuses it")
+    wait_until(
+        lambda: "is not what this cluster knows" in node.log_path.read_text(),
+        WAIT_SECONDS,
+        "no peer refuses it",
+    )
     with pytest.raises(ClientError, match="CLUSTERDOWN"):
         ask(parse_address(node.client_address), ["GET", "k"], 5.0)
     fifth = cluster.join(5, through=1)
@@ -220,7 +220,7 @@ def test_the_remedy_that_a_damaged_node_names_repairs_the_cluster(cluster):
     content[-3] ^= 1
     meta.write_bytes(content)
     cluster.start(damaged)
-    wait_until(lambda: not old.running, "it runs on a damaged META")
+    wait_until(lambda: not old.running, WAIT_SECONDS, "it runs on a damaged META")
     assert "balsadb member replace" in old.log_tail()
     cluster.forget(damaged)
     new = cluster.join(4)

@@ -18,7 +18,7 @@ import redis
 
 from balsadb.testing import EXIT_WITH_STDIN, free_ports
 from e2e.browser import expect
-from e2e.load import wait_until
+from kit.waiting import wait_until
 
 pytestmark = [
     pytest.mark.needs("127.0.0.2"),

@@ -18,6 +18,7 @@ from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e import named_server
 from installed import lacks
+from kit.waiting import comes_true
 
 pytestmark = [
     pytest.mark.long,
@@ -148,11 +149,7 @@ def test_a_node_waits_for_its_own_name(tmp_path):
 
 
 def said_within(node, words: str, seconds: float, times: int = 2) -> bool:
-    import time
+    def has_said() -> bool:
+        return node.log_path.read_text().count(words) >= times
 
-    deadline = time.monotonic() + seconds
-    while node.log_path.read_text().count(words) < times:
-        if time.monotonic() > deadline or not node.running:
-            return False
-        time.sleep(0.05)
-    return True
+    return comes_true(lambda: has_said() or not node.running, seconds) and has_said()

@@ -19,8 +19,8 @@ from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.testing import LocalCluster, free_ports, is_free
 from e2e.browser import expect
-from e2e.load import wait_until
 from e2e.shard_tools import page_of, split, status_of
+from kit.waiting import wait_until
 from local_proxy import local_proxy
 
 pytestmark = pytest.mark.extra

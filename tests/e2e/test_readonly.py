@@ -8,6 +8,7 @@ import pytest
 
 from balsadb.testing import _raft_facts
 from e2e.load import Connection
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.long
 
@@ -16,13 +17,6 @@ def staleness(address: str) -> tuple[int, int]:
     """Return how old a server says that its state may be, and from when on it refuses."""
     facts = _raft_facts(address)
     return int(facts["readonly_staleness_ms"]), int(facts["readonly_staleness_limit_ms"])
-
-
-def wait_until(condition, seconds: float) -> None:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, "the time is over"
-        time.sleep(0.05)
 
 
 def test_a_node_cut_off_reports_a_growing_bound_then_refuses_and_comes_back(cluster):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ import redis
 
 from balsadb.util.address import parse_address
 from installed import lacks, require
+from kit.waiting import wait_until
 from real_redis import real_redis
 
 
@@ -129,10 +129,7 @@ def test_keys_expire_in_an_idle_cluster_and_ttl_counts_down(shared_cluster):
         first = others[0].pttl("long")
         assert 0 < first <= 60_000
         writer.set("short", "v", px=600)
-        deadline = time.monotonic() + 20
-        while any(reader.exists("short") for reader in (writer, *others)):
-            assert time.monotonic() < deadline
-            time.sleep(0.05)
+        wait_until(lambda: not any(reader.exists("short") for reader in (writer, *others)), 20)
         for reader in (writer, *others):
             assert 0 < reader.pttl("long") <= first - 400
             assert reader.ttl("short") == -2

@@ -24,6 +24,7 @@ from queue import SimpleQueue
 import pytest
 
 from balsadb import BlockingClerk
+from kit.waiting import comes_true
 
 pytestmark = pytest.mark.long
 
@@ -103,9 +104,9 @@ def disturb(cluster, protected: Protected) -> int:
         leader = cluster.wait_leader(120)
         cluster.kill(leader)
         killed += 1
-        end = time.monotonic() + 60
-        while protected.seen[name] == token and time.monotonic() < end:
-            time.sleep(0.05)  # until another one has the lock
+        comes_true(
+            lambda name=name, token=token: protected.seen[name] != token, 60
+        )  # until another one has the lock
         os.kill(process, signal.SIGCONT)
     return killed
 

@@ -13,7 +13,8 @@ from balsadb import BlockingClerk
 from balsadb.client.tools.ask import ask, pairs
 from balsadb.errors import ClientError
 from balsadb.util.address import parse_address
-from e2e.load import call, wait_until
+from e2e.load import call
+from kit.waiting import wait_until
 
 SECONDS = 30
 WRITES = 40

@@ -10,8 +10,8 @@ import pytest
 import redis
 
 from balsadb.testing import LocalCluster
-from e2e.load import wait_until
 from installed import require
+from kit.waiting import wait_until
 from real_redis import free_port
 
 pytestmark = pytest.mark.extra

@@ -13,9 +13,9 @@ from redis.retry import Retry
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
-from e2e.load import wait_until
 from e2e.splits import split
 from e2e.test_backup import balsadb, succeed
+from kit.waiting import wait_until
 
 REPLACED = "home was replaced"
 KEY = "foo"

@@ -11,8 +11,8 @@ import redis
 
 from balsadb.client.tools.ask import pairs
 from balsadb.testing import LocalCluster
-from e2e.load import wait_until
 from e2e.test_backup import balsadb, read_types, succeed, write_types
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.long
 

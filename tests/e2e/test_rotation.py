@@ -30,7 +30,7 @@ from balsadb.errors import ClientError, ProtocolError
 from balsadb.server.clients.net.listener import HANDSHAKES_MAX
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
-from e2e.load import wait_until
+from kit.waiting import wait_until
 from local_proxy import local_proxy
 
 PAGE = (Path(__file__).parents[2] / "docs/rotation.md").read_text()

@@ -7,8 +7,9 @@ import pytest
 
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
-from e2e.test_shards import eventually, shard
+from e2e.test_shards import shard
 from e2e.test_spreading import command_line
+from kit.waiting import wait_until
 
 DOCUMENTS = 1_500
 CREATE = "FT.CREATE orders ON JSON SCHEMA $.n AS n NUMERIC $.kind AS kind TAG"
@@ -29,7 +30,7 @@ def test_an_index_goes_wherever_its_database_goes(tmp_path):
         )
         clerk.execute(*CREATE.split())
         assert search(cluster) == found
-        eventually(lambda: DOCUMENTS in clerk.execute("FT.INFO", "orders"))
+        wait_until(lambda: DOCUMENTS in clerk.execute("FT.INFO", "orders"))
         new = cluster.start_shard("orders", 1)
         refused = shard(cluster, "spread", "orders", "--database=1", "--force", "--nodes=1")
         assert (refused.returncode, "search index" in refused.stderr) == (1, True)

@@ -20,8 +20,8 @@ from balsadb.errors import ClientError
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from certificates import client_tls, peer_settings, server_settings, sign
-from e2e.load import wait_until
 from installed import require
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.extra
 

@@ -14,9 +14,9 @@ import pytest
 from balsadb import BlockingClerk
 from balsadb.testing import free_ports, is_free
 from balsadb.util.address import parse_address
-from e2e.load import wait_until
 from e2e.service_process import Service
 from e2e.test_backup import balsadb, succeed
+from kit.waiting import wait_until
 
 pytestmark = [pytest.mark.extra, pytest.mark.timeout(300)]
 HOST = "127.0.0.1"

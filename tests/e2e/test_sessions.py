@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -10,6 +10,7 @@ import redis
 
 from balsadb.testing import LocalCluster, LocalNode
 from balsadb.util.address import parse_address
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.long
 
@@ -53,10 +54,5 @@ def test_a_hundred_thousand_sessions_are_the_same_on_all_nodes_and_cost_bounded_
 
 def digest_at(server: redis.Redis, index: int) -> bytes:
     """Ask until the node has applied the entry."""
-    deadline = time.monotonic() + WAIT_SECONDS
-    while True:
-        try:
-            return server.execute_command("RAFT", "DIGEST", index)[1]
-        except redis.ResponseError:
-            assert time.monotonic() < deadline, f"entry {index} is never applied"
-            time.sleep(0.05)
+    ask = partial(server.execute_command, "RAFT", "DIGEST", index)
+    return wait_until(ask, WAIT_SECONDS, f"entry {index}", despite=redis.ResponseError)[1]

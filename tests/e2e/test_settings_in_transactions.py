@@ -7,7 +7,7 @@ import redis
 
 import balsadb.redis
 from balsadb.testing import LocalCluster
-from proxy.wire import eventually
+from kit.waiting import wait_until
 
 POLICY = "maxmemory-policy"
 
@@ -80,5 +80,5 @@ def test_a_retry_gets_the_first_reply_and_the_change_feed_stays_on(client):
 def test_the_log_says_how_to_end_eviction_in_a_database_with_its_own_policy(cluster, client):
     client.config_set("maxmemory-db1", "1mb", f"{POLICY}-db1", "allkeys-lru")
     client.pipeline().config_set(POLICY, "noeviction").execute()
-    eventually(lambda: f"run: CONFIG SET {POLICY}-db1 inherit" in cluster.nodes[1].log_tail())
+    wait_until(lambda: f"run: CONFIG SET {POLICY}-db1 inherit" in cluster.nodes[1].log_tail())
     client.config_set("maxmemory-db1", 0, f"{POLICY}-db1", "inherit")

@@ -19,17 +19,10 @@ from balsadb.errors import AuthenticationError, CommandError, OutcomeUnknown
 from balsadb.shards.reports import read_report
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
+from kit.waiting import wait_until
 from local_proxy import local_proxy
 
 LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 7 end)"
-
-
-def eventually(probe):
-    deadline = time.monotonic() + 60
-    while not (found := probe()):
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-    return found
 
 
 def shard(cluster, *words):
@@ -63,7 +56,7 @@ def hear(subscriber, publisher):
         publisher.publish("news", "hello")
         return subscriber.get_message(ignore_subscribe_messages=True, timeout=0.1)
 
-    return eventually(attempt)["data"]
+    return wait_until(attempt)["data"]
 
 
 @pytest.mark.promise
@@ -170,7 +163,7 @@ def test_a_split_flushes_caches_checkpoints_its_deletions_and_refers_no_client_t
             assert next(lines) == b"_\r\n"
         node = parse_address(new.servers[0])
         born = read_report(ask(node, ["RAFT", "SHARDS"], 10)).map.itself.born
-        eventually(lambda: pairs(ask(node, ["RAFT", "STATUS"], 10))["snapshot_index"] > born)
+        wait_until(lambda: pairs(ask(node, ["RAFT", "STATUS"], 10))["snapshot_index"] > born)
 
 
 @pytest.mark.extra
@@ -196,7 +189,7 @@ def test_users_and_functions_are_the_same_in_a_grandchild():
                     reader.get("k")
             middle.start()
             middle.wait_ready()
-            eventually(lambda: ask(parse_address(middle.servers[0]), ["ACL", "USERS"], 10) == [b"default"])
+            wait_until(lambda: ask(parse_address(middle.servers[0]), ["ACL", "USERS"], 10) == [b"default"])
 
 
 @pytest.mark.long
@@ -240,7 +233,7 @@ def test_a_home_that_is_recovered_without_its_map_gives_the_database_up_again():
                 except redis.RedisError as error:
                     return f"at {new.servers[0]};" in str(error)
 
-        eventually(refers)
+        wait_until(refers)
 
 
 @pytest.mark.long
@@ -259,7 +252,7 @@ def test_a_node_of_a_shard_restarts_and_is_replaced_with_the_same_flags(tmp_path
                 len(status["voters"]) == 3 and len(status["removed"]) == 1 and not status["outgoing_voters"]
             )
 
-        eventually(is_replaced)
+        wait_until(is_replaced)
         new.kill(2)
         assert clerk.get("k") == b"v"
 

@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from balsadb.testing import LocalCluster
-from e2e.load import Connection, call, expected, read_everywhere, start_appenders, wait_until
+from e2e.load import Connection, call, expected, read_everywhere, start_appenders
+from kit.waiting import wait_until
 
 MIB = 1024 * 1024
 LOG_BYTES = 4 * MIB

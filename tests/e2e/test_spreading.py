@@ -26,7 +26,8 @@ from balsadb.kv.protocol.hash_slots import key_slot
 from balsadb.redis.sockets import Driver
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
-from e2e.test_shards import count, eventually, plain, shard
+from e2e.test_shards import count, plain, shard
+from kit.waiting import wait_until
 from local_proxy import local_proxy
 from spreads import await_sweeps, spread_over
 
@@ -350,7 +351,7 @@ def test_a_node_that_is_referred_while_it_starts_joins_the_other_shard():
             pass
         with plain(second.servers[0], 0) as parent:
             home.execute_command("RAFT", "SHARD", "REFER", "third", shard_map(parent)["own"])
-            eventually(lambda: len(shard_map(parent)["newcomers"]) == 3)
+            wait_until(lambda: len(shard_map(parent)["newcomers"]) == 3)
         new.wait_ready()
 
 
@@ -385,6 +386,6 @@ def test_spread_names_what_it_would_break_and_finds_the_largest_shard():
         assert shard(cluster, "split", "fifth", "--database=1").returncode == 2
         command_line(cluster, "shard", "spread", "fourth", "--database=1", "--divide")
         await_sweeps(cluster, 4)
-        eventually(lambda: "--divide" in command_line(cluster, "shard", "list"))
+        wait_until(lambda: "--divide" in command_line(cluster, "shard", "list"))
         with BlockingClerk(cluster.shards["fourth"].servers, db=1) as later:
             assert later.mget(*KEYS) == [b"v"] * len(KEYS)

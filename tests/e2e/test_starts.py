@@ -9,7 +9,8 @@ import time
 
 import pytest
 
-from e2e.load import call, wait_until
+from e2e.load import call
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.extra
 

@@ -12,8 +12,8 @@ import redis
 
 import balsadb.redis
 from balsadb.testing import LocalCluster, free_ports
-from e2e.load import wait_until
 from e2e.small_disk import Disk
+from kit.waiting import wait_until
 from local_proxy import local_proxy
 
 DISK_KIB = 512 * 1024

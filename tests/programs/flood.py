@@ -24,7 +24,7 @@ from balsadb.testing import LocalCluster
 
 FOLDER = Path(__file__).resolve().parent
 sys.path.append(str(FOLDER.parent))
-from programs.place import eventually  # noqa: E402
+from kit.waiting import wait_until  # noqa: E402
 from programs.vanish import Program  # noqa: E402
 
 LIMIT = 50 * 2**20
@@ -78,12 +78,12 @@ def main() -> None:
         }
         celery = Program("Celery", "direct", environment, folder)
         stack.callback(celery.end)
-        eventually(celery.runs, 120)
+        wait_until(celery.runs, 120)
         backend = "django.core.cache.backends.redis.RedisCache"
         settings.configure(CACHES={"default": {"BACKEND": backend, "LOCATION": f"{url}/1"}})
         sizes = flood(options.seconds, folder / "node-1")
         (folder / "stop").touch()
-        eventually(lambda: celery.is_done, 60)
+        wait_until(lambda: celery.is_done, 60)
         info, last_third = redis.Redis.from_url(url).info(), len(sizes) * 2 // 3
         early, late = max(sizes[:last_third]), max(sizes[last_third:])
         print(

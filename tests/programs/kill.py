@@ -33,7 +33,7 @@ from balsadb.testing import LocalCluster
 
 FOLDER = Path(__file__).parent
 sys.path.append(str(FOLDER.parent))
-from programs.place import eventually  # noqa: E402
+from kit.waiting import wait_until  # noqa: E402
 from programs.sentinels import Sentinels  # noqa: E402
 
 PROGRAMS = sorted(path.stem for path in (FOLDER / "killed").glob("*.py") if path.stem != "connection")
@@ -181,7 +181,7 @@ def main() -> None:
         for name, worker in zip(names, find_workers(names, environment), strict=True):
             programs.append(Program(name, worker, environment, logs))
             stack.callback(programs[-1].end)
-        eventually(lambda: all(program.works for program in programs), SETTLE_SECONDS_MAX)
+        wait_until(lambda: all(program.works for program in programs), SETTLE_SECONDS_MAX)
         kills = kill_leaders(cluster, programs, options.seconds)
         (folder / "stop").touch()
         print(f"{kills} kills\n")

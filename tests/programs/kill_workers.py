@@ -26,6 +26,9 @@ import balsadb.redis.celery  # noqa: F401
 from balsadb.redis import Redis
 from balsadb.testing import LocalCluster
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from kit.waiting import comes_true
+
 WORKERS = 3
 LIFE_SECONDS_MAX = 0.15
 """A worker is killed at most this long after it was seen to work."""
@@ -134,12 +137,8 @@ class Run:
                     self._read_bytes += len(line)
 
     def _wait(self, is_so: Callable[[], bool]) -> None:
-        end = time.monotonic() + PATIENCE_SECONDS
-        while not is_so():
-            if time.monotonic() > end:
-                sys.exit(f"the workers make no progress:\n{(self._folder / 'log').read_text()[-3000:]}")
-            time.sleep(0.02)
-            self._read()
+        if not comes_true(lambda: self._read() or is_so(), PATIENCE_SECONDS):
+            sys.exit(f"the workers make no progress:\n{(self._folder / 'log').read_text()[-3000:]}")
 
 
 def main() -> None:

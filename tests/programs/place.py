@@ -8,10 +8,8 @@ import re
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 from urllib.parse import urlsplit
 
 URL = os.environ.get("REDIS_URL", "redis://127.0.0.1:7001")
@@ -50,13 +48,3 @@ def run_node(script: str, *packages: str) -> None:
     )
     environment = {**os.environ, "REDIS_URL": URL, "NODE_PATH": str(directory / "node_modules")}
     subprocess.run(["node", here / "node" / f"{script}.js"], env=environment, check=True, timeout=60)
-
-
-def eventually(probe: Callable[[], Any], seconds: float = 20) -> Any:
-    """Return the first answer that is true."""
-    deadline = time.monotonic() + seconds
-    while not (found := probe()):
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"nothing came of it in {seconds} s")
-        time.sleep(0.05)
-    return found

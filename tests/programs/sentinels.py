@@ -9,7 +9,7 @@ from pathlib import Path
 import redis
 
 from installed import require
-from programs.place import eventually
+from kit.waiting import wait_until
 from real_redis import free_port
 
 SETTINGS = """
@@ -60,7 +60,7 @@ class Sentinels:
         """Kill the master, wait until there is another, and start the old one as its replica."""
         self._processes[port].kill()
         self._processes[port].wait()
-        eventually(lambda: self._master() != port, 60)
+        wait_until(lambda: self._master() != port, 60)
         self._start(port, self._master())
 
     def wait_ready(self) -> None:
@@ -75,7 +75,7 @@ class Sentinels:
             online = [replicas.get(f"slave{number}", {}).get("state") for number in range(2)]
             return online == ["online"] * 2 and (known["num-slaves"], known["num-other-sentinels"]) == (2, 2)
 
-        eventually(is_ready, 60)
+        wait_until(is_ready, 60)
         time.sleep(1)  # the other Sentinels ask every second
 
     def close(self) -> None:

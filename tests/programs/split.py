@@ -171,8 +171,8 @@ def split_once(home, parent, first: int, rng: random.Random):
 def run_cluster(splits: int, rng: random.Random) -> Counter[str]:
     """Split one cluster up to `DATABASE` times."""
     from balsadb.testing import LocalCluster
+    from kit.waiting import wait_until
     from local_proxy import local_proxy
-    from programs.place import eventually
 
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -183,7 +183,7 @@ def run_cluster(splits: int, rng: random.Random) -> Counter[str]:
             f"balsadb://{','.join(home.servers)}/{DATABASE}",
         ]
         programs = Programs(stack, directory, urls)
-        eventually(lambda: programs.ran("celery_tasks") and programs.ran("rq_tasks"), 60)
+        wait_until(lambda: programs.ran("celery_tasks") and programs.ran("rq_tasks"), 60)
         for first in range(1, splits + 1):
             child = split_once(home, parent, first, rng)
             if parent is not home:

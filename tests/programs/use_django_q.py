@@ -6,7 +6,8 @@ import tempfile
 import django
 from django.conf import settings
 
-from programs.place import URL, eventually, running
+from kit.waiting import wait_until
+from programs.place import URL, running
 
 os.environ.setdefault("DATABASE", os.path.join(tempfile.mkdtemp(), "tasks.sqlite3"))
 if not settings.configured:
@@ -31,7 +32,7 @@ def main():
     call_command("migrate", verbosity=0)
     task = async_task("programs.use_django_q.add", 2, 3)
     with running("programs.use_django_q"):
-        assert eventually(lambda: fetch(task), 30).result == 5
+        assert wait_until(lambda: fetch(task), 30).result == 5
 
 
 if __name__ == "__main__":

@@ -6,7 +6,8 @@ import django
 from django.conf import settings
 from django.core.management import call_command
 
-from programs.place import CLUSTER_URL, URL, eventually, running
+from kit.waiting import wait_until
+from programs.place import CLUSTER_URL, URL, running
 
 OPTIONS = {"CONNECTION_POOL_CLASS": "balsadb.redis.ConnectionPool"} if CLUSTER_URL else {}
 if not settings.configured:
@@ -40,8 +41,8 @@ def main():
     now = django_rq.enqueue(add, 2, 3)
     later = queue.enqueue_in(timedelta(seconds=1), add, 3, 4)
     with running("programs.use_django_rq"):
-        assert [eventually(job.return_value, 40) for job in (now, later)] == [5, 7]
-        assert eventually(lambda: get_statistics()["queues"][0]["finished_jobs"] == 2)
+        assert [wait_until(job.return_value, 40) for job in (now, later)] == [5, 7]
+        assert wait_until(lambda: get_statistics()["queues"][0]["finished_jobs"] == 2, 20)
 
 
 if __name__ == "__main__":

@@ -3,8 +3,9 @@
 from langgraph.store.redis import RedisStore
 from redis import Redis
 
+from kit.waiting import wait_until
 from programs.embedding import DIMENSIONS, close, distance, embed_all
-from programs.place import URL, eventually
+from programs.place import URL
 
 MEMORIES = {
     "food": "likes spicy noodle soup",
@@ -55,6 +56,6 @@ def main():
     use(store)
     store.put(("brief",), "code", {"text": "gone soon"}, ttl=2 / 60)
     assert len(store.search(("brief",), refresh_ttl=False)) == 1
-    eventually(lambda: not store.search(("brief",), refresh_ttl=False), seconds=6)
+    wait_until(lambda: not store.search(("brief",), refresh_ttl=False), seconds=6)
     store.store_index.delete(drop=True)
     store.vector_index.delete(drop=True)

@@ -3,7 +3,8 @@
 from celery import Celery
 from redbeat import RedBeatSchedulerEntry
 
-from programs.place import CLUSTER_URL, URL, eventually, running
+from kit.waiting import wait_until
+from programs.place import CLUSTER_URL, URL, running
 
 url = CLUSTER_URL or URL
 app = Celery("programs.use_redbeat", broker=url, backend=url)
@@ -28,4 +29,4 @@ def main():
             queue = connection.SimpleQueue("celery")
             for _ in range(2):  # the lock is extended in between
                 assert queue.get(timeout=30).headers["task"] == "programs.use_redbeat.tick"
-        eventually(lambda: RedBeatSchedulerEntry.from_key(entry.key, app=app).total_run_count)
+        wait_until(lambda: RedBeatSchedulerEntry.from_key(entry.key, app=app).total_run_count, 20)

@@ -15,8 +15,9 @@ from redis_om import (
 )
 from redis_om import VectorFieldOptions as Vector
 
+from kit.waiting import wait_until
 from programs.embedding import DIMENSIONS, embed
-from programs.place import URL, eventually
+from programs.place import URL
 
 VECTOR = Vector.flat(
     type=Vector.TYPE.FLOAT32, dimension=DIMENSIONS, distance_metric=Vector.DISTANCE_METRIC.COSINE
@@ -59,7 +60,7 @@ def main():
         Ticket(state="open" if number % 5 else "closed", number=number).save()
     Address.Meta.database = redis
     Migrator(conn=redis).run()
-    eventually(lambda: Ticket.find().count() == 25)  # Redis indexes older keys in the background
+    wait_until(lambda: Ticket.find().count() == 25, 20)  # Redis indexes older keys in the background
     assert [t.number for t in Ticket.find(Ticket.state == "closed").sort_by("-number").all()] == [
         20,
         15,

@@ -15,8 +15,9 @@ from redisvl.query.filter import Geo, GeoRadius, Num, Tag, Text
 from redisvl.redis.utils import array_to_buffer
 from redisvl.utils.vectorize import CustomVectorizer
 
+from kit.waiting import wait_until
 from programs.embedding import DIMENSIONS, close, distance, embed
-from programs.place import URL, eventually
+from programs.place import URL
 
 PARIS, OSLO = "2.35,48.85", "10.75,59.91"
 GOODS = [
@@ -102,7 +103,7 @@ def cache():
     assert not answers.check("what is the capital of France", filter_expression=Tag("user") == "bob")
     answers.store("weather today", "rain", ttl=2)
     assert answers.check("weather today")
-    eventually(lambda: not answers.check("weather today"), seconds=6)
+    wait_until(lambda: not answers.check("weather today"), seconds=6)
     answers.delete()
 
 

@@ -5,7 +5,8 @@ from datetime import timedelta
 from redis import Redis
 from rq import Queue
 
-from programs.place import URL, eventually, running
+from kit.waiting import wait_until
+from programs.place import URL, running
 
 
 def add(x, y):
@@ -20,7 +21,7 @@ def main():
     later = queue.enqueue_in(timedelta(seconds=1), add, 4, 4)
     jobs = [first, second, later]
     with running("rq.cli", "worker", "--url", URL, "--with-scheduler"):
-        eventually(lambda: all(job.get_status() == "finished" for job in jobs))
-        eventually(lambda: failing.get_status() == "failed")
+        wait_until(lambda: all(job.get_status() == "finished" for job in jobs), 20)
+        wait_until(lambda: failing.get_status() == "failed", 20)
     assert [job.return_value(refresh=True) for job in jobs] == [5, 2, 8]
     assert failing.id in queue.failed_job_registry

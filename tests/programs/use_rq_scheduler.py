@@ -6,7 +6,8 @@ from redis import Redis
 from rq import Queue
 from rq_scheduler import Scheduler
 
-from programs.place import URL, eventually
+from kit.waiting import wait_until
+from programs.place import URL
 
 
 def add(x, y):
@@ -21,6 +22,6 @@ def main():
     assert scheduler.acquire_lock()
     scheduler.enqueue_jobs()
     scheduler.remove_lock()
-    assert eventually(lambda: Queue(connection=connection).job_ids) == [job.id]
+    assert wait_until(lambda: Queue(connection=connection).job_ids, 20) == [job.id]
     scheduler.cancel(job)
     assert job not in scheduler

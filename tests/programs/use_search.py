@@ -9,7 +9,8 @@ from redis.commands.search.field import NumericField, TagField, TextField, Vecto
 from redis.commands.search.index_definition import IndexDefinition
 from redis.commands.search.query import Query
 
-from programs.place import URL, eventually
+from kit.waiting import wait_until
+from programs.place import URL
 
 BOOKS = {
     "a": ("Running a small garden", "garden,how-to", "ada", 10, (0, 0)),
@@ -90,7 +91,7 @@ def use(redis, name):
     assert find("wild") == "dc"
     redis.set(prefix + "c", "no longer a hash")
     redis.pexpire(prefix + "d", 100)
-    eventually(lambda: index.search(Query("*").no_content()).total == 1, seconds=5)
+    wait_until(lambda: index.search(Query("*").no_content()).total == 1, seconds=5)
 
     index.dropindex(delete_documents=True)
     assert redis.delete(prefix + "a", prefix + "c") == 1

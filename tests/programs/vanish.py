@@ -36,9 +36,9 @@ import balsadb.redis
 
 FOLDER = Path(__file__).resolve().parent
 sys.path.append(str(FOLDER.parent))
+from kit.waiting import comes_true, wait_until  # noqa: E402
 from local_proxy import LocalProxy, local_proxy  # noqa: E402
 from programs.network import NetworkCluster, connections, losing, network  # noqa: E402
-from programs.place import eventually  # noqa: E402
 
 FAULTS = "link cut", "frozen", "one-way loss", "kill"
 PAUSE_MAX = 2.0
@@ -254,13 +254,12 @@ def main() -> None:
                 Program(name, way, {**shared, "REDIS_URL": url, "OPTIONS": json.dumps(settings)}, folder)
             )
             stack.callback(programs[-1].end)
-        eventually(lambda: all(program.runs() and not program.lost() for program in programs), 120)
+        wait_until(lambda: all(program.runs() and not program.lost() for program in programs), 120)
         if options.busy:
             sys.exit(not saturate(cluster, proxy, options.busy))
         faults = cause_faults(cluster, programs, options.rounds, options.hold)
         (folder / "stop").touch()
-        with contextlib.suppress(TimeoutError):
-            eventually(lambda: all(program.is_done for program in programs), SETTLE_SECONDS)
+        comes_true(lambda: all(program.is_done for program in programs), SETTLE_SECONDS)
         columns = list(dict.fromkeys(name for _, name in faults))
         print("| program | sent | lost | doubled | errors |", *(f"{column} |" for column in columns))
         print("|---" * (5 + len(columns)) + "|")

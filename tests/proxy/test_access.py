@@ -8,8 +8,9 @@ import pytest
 
 from balsadb.testing import LocalCluster
 from certificates import client_tls, server_settings
+from kit.waiting import wait_until
 from local_proxy import local_proxy
-from proxy.wire import Wire, eventually
+from proxy.wire import Wire
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 OK = b"+OK\r\n"
@@ -94,13 +95,13 @@ def test_a_unix_socket_a_limit_on_clients_and_a_clean_stop(cluster, socket_path)
     path = socket_path
     with local_proxy(cluster.servers, "--listen", str(path), "--max-clients", "1") as proxy:
         assert "already in use" in start(cluster.servers, "--listen", str(path)).stderr
-        eventually(lambda: proxy.metric("clients") == 0)
+        wait_until(lambda: proxy.metric("clients") == 0)
         with Wire(str(path)) as wire:
             assert wire.ask("PING") == b"+PONG\r\n"
             with Wire(str(path)) as second:
                 assert second.read() == b"-ERR max number of clients reached\r\n"
             wire.send(*["INCR stopping"] * 1_000)
-            eventually(lambda: proxy.metric("commands_total") == 1_001)
+            wait_until(lambda: proxy.metric("commands_total") == 1_001)
             proxy.process.send_signal(signal.SIGTERM)
             assert len(list(iter(wire.read, b""))) == 1_000
         assert proxy.process.wait(60) == 0

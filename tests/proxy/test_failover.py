@@ -12,8 +12,9 @@ import urllib.request
 import pytest
 
 from balsadb.testing import LocalCluster
+from kit.waiting import wait_until
 from local_proxy import local_proxy
-from proxy.wire import Wire, eventually
+from proxy.wire import Wire
 
 pytestmark = pytest.mark.slow
 OK = b"+OK\r\n"
@@ -207,7 +208,7 @@ def test_a_stream_reader_misses_no_entry(place):
     relay, wire, direct = place
     direct.ask("XADD s 1-1 f old")
     wire.send("XREAD BLOCK 0 STREAMS s $")
-    eventually(lambda: b"blocked_clients:1" in direct.ask("INFO clients"))
+    wait_until(lambda: b"blocked_clients:1" in direct.ask("INFO clients"))
     losses = relay.lose_once(b"2-2")
     direct.ask("XADD s 2-2 f new")
     assert b"new" in wire.read()
@@ -227,12 +228,12 @@ def test_a_frozen_leader_is_only_a_pause_and_a_lost_majority_is_an_error():
         worker.ask("SELECT 1")
         worker.send("BLPOP jobs 0")
         subscriber.ask("SUBSCRIBE c")
-        eventually(lambda: proxy.metric("members") == 3)
+        wait_until(lambda: proxy.metric("members") == 3)
         leader = cluster.wait_leader()
         cluster.pause(leader)
         assert wire.ask_all("INCR n", "RPUSH jobs one") == [b":2\r\n", b":1\r\n"]
         assert worker.read().endswith(b"one\r\n")
-        eventually(lambda: wire.ask("PUBLISH c x") != b":0\r\n" and not time.sleep(0.1))
+        wait_until(lambda: wire.ask("PUBLISH c x") != b":0\r\n" and not time.sleep(0.1))
         wire.ask("PUBLISH c x")
         assert subscriber.read().endswith(b"x\r\n")
         assert urllib.request.urlopen(f"{proxy.http}/readyz").status == 200

@@ -11,8 +11,9 @@ from balsadb import BlockingClerk, ClerkOptions, CommandError
 from balsadb.kv.protocol.errors import SESSION_EXPIRED
 from balsadb.testing import LocalCluster
 from certificates import client_tls, server_settings
+from kit.waiting import wait_until
 from local_proxy import local_proxy
-from proxy.wire import Wire, eventually
+from proxy.wire import Wire
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 OK = b"+OK\r\n"
@@ -20,7 +21,7 @@ COUNTING = b"redis.call('INCR', KEYS[1]) return redis.error_reply(ARGV[1])"
 
 
 def blocked(wire, count):
-    eventually(lambda: b"blocked_clients:%d\r" % count in wire.ask("INFO clients"))
+    wait_until(lambda: b"blocked_clients:%d\r" % count in wire.ask("INFO clients"))
 
 
 def user(admin, port, name, rules):
@@ -148,7 +149,7 @@ def test_the_replies_that_a_client_does_not_read_stay_with_the_node(proxy, node)
     with Wire(proxy.port) as wire:
         wire.ask_all(*["GET absent"] * 2_000)
         wire.send(*["GET page"] * 300)
-        eventually(lambda: proxy.metric("buffered_bytes") >= 32 << 20)
+        wait_until(lambda: proxy.metric("buffered_bytes") >= 32 << 20)
         assert max(proxy.metric("buffered_bytes") for _ in range(20)) < 40 << 20
         assert all(len(wire.read()) > 1 << 20 for _ in range(300))
 
@@ -191,7 +192,7 @@ def test_a_stopping_proxy_passes_on_what_it_has_popped(cluster, node):
         blocked(node, 1)
         node.ask("CLIENT PAUSE 60000 WRITE")
         busy.send("BLPOP jobs 0")
-        eventually(lambda: proxy.metric("commands_total") == 2)
+        wait_until(lambda: proxy.metric("commands_total") == 2)
         proxy.process.send_signal(signal.SIGTERM)
         assert idle.read() == b""
         node.ask("CLIENT UNPAUSE")
@@ -207,10 +208,10 @@ def test_a_proxy_that_stops_in_an_outage_waits_to_undo_its_pop(cluster, node):
         cluster.pause(1)
         try:
             wire.send("BLPOP jobs 0")
-            eventually(lambda: proxy.metric("commands_total") == 2)
+            wait_until(lambda: proxy.metric("commands_total") == 2)
             proxy.process.send_signal(signal.SIGTERM)
             assert wire.read() == b""
-            eventually(lambda: "event=waiting" in proxy.log.read_text())
+            wait_until(lambda: "event=waiting" in proxy.log.read_text())
         finally:
             cluster.resume(1)
         assert proxy.process.wait(60) == 0
@@ -229,7 +230,7 @@ def test_the_members_are_learned_for_a_user_who_may_not_ask_for_them():
             admin.ask("AUTH secret")
             with user(admin, proxy.port, "few", "+get") as wire:
                 wire.ask("GET k")
-        eventually(lambda: proxy.metric("members") == 2)
+        wait_until(lambda: proxy.metric("members") == 2)
 
 
 def test_tls_files_are_read_again_and_sighup_does_not_end_the_proxy(certificates, tmp_path):
@@ -243,7 +244,7 @@ def test_tls_files_are_read_again_and_sighup_does_not_end_the_proxy(certificates
     ):
         wire.send("PING")
         proxy.process.send_signal(signal.SIGHUP)
-        eventually(lambda: "event=reloaded" in proxy.log.read_text())
+        wait_until(lambda: "event=reloaded" in proxy.log.read_text())
         assert proxy.metric("members") == 0
         shutil.copy(tls.ca, trusted)
         assert wire.read() == b"+PONG\r\n"

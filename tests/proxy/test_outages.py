@@ -9,8 +9,9 @@ import redis
 
 from balsadb.proxy.policy import LINGER_SECONDS
 from balsadb.testing import LocalCluster
+from kit.waiting import wait_until
 from local_proxy import local_proxy
-from proxy.wire import Wire, eventually
+from proxy.wire import Wire
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
@@ -30,14 +31,14 @@ def test_the_resend_of_a_write_that_may_have_run_is_not_run(node):
         node.pause(1)
         for wire, batch in zip(wires, batches, strict=True):
             wire.send(*batch)
-        eventually(lambda: proxy.metric("commands_total") == 12)
+        wait_until(lambda: proxy.metric("commands_total") == 12)
         time.sleep(0.6)
         for wire, batch in zip(wires, batches, strict=True):
             wire.socket.close()
             with Wire(proxy.port) as again:
                 assert again.ask_all(*batch)[-1].startswith(b"-UNKNOWN a client has just given up")
         node.resume(1)
-        eventually(lambda: proxy.metric("clients") == 0)
+        wait_until(lambda: proxy.metric("clients") == 0)
         assert proxy.metric("refused_resends_total") == 4
         with redis.Redis("127.0.0.1", proxy.port) as client:
             assert client.incr("a") in (2, 3)
@@ -50,12 +51,12 @@ def test_the_resend_guard_can_be_turned_off(node):
         first.ask("INCR n")
         node.pause(1)
         first.send("INCR n")
-        eventually(lambda: proxy.metric("commands_total") == 2)
+        wait_until(lambda: proxy.metric("commands_total") == 2)
         time.sleep(0.6)
         first.socket.close()
         with Wire(proxy.port) as second:
             second.send("INCR n")
-            eventually(lambda: proxy.metric("commands_total") == 3)
+            wait_until(lambda: proxy.metric("commands_total") == 3)
             node.resume(1)
             assert second.read() in (b":2\r\n", b":3\r\n")
 
@@ -74,10 +75,10 @@ def test_the_commands_of_a_client_that_has_left_are_not_sent_later(node):
         for batch in ["INCR a"], ["GET b", "KEYS *", "INCR b"], ["SELECT 0", "INCR c"], ["INCR d"] * 3000:
             with Wire(proxy.port) as wire:
                 wire.send(*batch)
-        eventually(lambda: proxy.metric("commands_total") > 1000)
+        wait_until(lambda: proxy.metric("commands_total") > 1000)
         time.sleep(LINGER_SECONDS + 0.5)
         node.start()
-        eventually(lambda: proxy.metric("clients") == 0)
+        wait_until(lambda: proxy.metric("clients") == 0)
         with Wire(proxy.port) as wire:
             wire.send("DBSIZE", "INCR a")
             wire.socket.shutdown(socket.SHUT_WR)

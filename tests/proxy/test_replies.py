@@ -10,7 +10,8 @@ from balsadb.client.failover import routes
 from balsadb.client.protocol.encoding import NODE_READS, READS
 from balsadb.kv.apply.runners import INSIDE
 from balsadb.kv.commands.table import COMMANDS
-from proxy.wire import Wire, encoded, eventually
+from kit.waiting import wait_until
+from proxy.wire import Wire, encoded
 
 pytestmark = pytest.mark.slow
 
@@ -85,7 +86,7 @@ def test_a_long_pipeline_is_written_before_it_is_read(proxy):
 
 
 def test_clients_share_connections_for_single_quick_commands_only(proxy):
-    eventually(lambda: proxy.metric("dedicated_connections") == 0)
+    wait_until(lambda: proxy.metric("dedicated_connections") == 0)
     wires = [Wire(proxy.port) for _ in range(20)]
     for wire in wires:
         assert [wire.ask(command)[:1] for command in ("PING", "INCR n", "GET n")] == [b"+", b":", b"$"]
@@ -95,15 +96,15 @@ def test_clients_share_connections_for_single_quick_commands_only(proxy):
     assert proxy.metric("dedicated_connections") == 2
     for wire in wires:
         wire.socket.close()
-    eventually(lambda: proxy.metric("dedicated_connections") == proxy.metric("clients") == 0)
+    wait_until(lambda: proxy.metric("dedicated_connections") == proxy.metric("clients") == 0)
 
 
 def test_a_blocked_client_holds_up_no_other_and_pops_nothing_after_it_has_gone(proxy):
     with Wire(proxy.port) as other:
         with Wire(proxy.port) as wire:
             wire.send("BLPOP l 0")
-            eventually(lambda: b"blocked_clients:1" in other.ask("INFO clients"))
-        eventually(lambda: b"blocked_clients:0" in other.ask("INFO clients"))
+            wait_until(lambda: b"blocked_clients:1" in other.ask("INFO clients"))
+        wait_until(lambda: b"blocked_clients:0" in other.ask("INFO clients"))
         assert other.ask_all("RPUSH l x", "LLEN l") == [b":1\r\n"] * 2
 
 
@@ -111,7 +112,7 @@ def test_client_unblock_ends_a_wait(proxy):
     with Wire(proxy.port) as wire, Wire(proxy.port) as other:
         id = wire.ask("CLIENT ID")[1:-2].decode()
         wire.send("BLPOP l 0")
-        eventually(lambda: other.ask(f"CLIENT UNBLOCK {id}") == b":1\r\n")
+        wait_until(lambda: other.ask(f"CLIENT UNBLOCK {id}") == b":1\r\n")
         assert wire.read() == b"*-1\r\n"
 
 
@@ -119,7 +120,7 @@ def test_commands_run_although_their_client_has_gone(proxy):
     with Wire(proxy.port) as wire:
         wire.send(*["INCR n"] * 500, "SELECT 0", "INCR n")
     with Wire(proxy.port) as wire:
-        eventually(lambda: wire.ask("GET n") == b"$3\r\n501\r\n")
+        wait_until(lambda: wire.ask("GET n") == b"$3\r\n501\r\n")
 
 
 def test_a_half_closed_client_gets_its_replies(proxy):
@@ -150,7 +151,7 @@ def test_a_subscriber_that_does_not_read_is_closed(proxy):
         subscriber.ask("SUBSCRIBE c")
         for _ in range(60):
             publisher.ask([b"PUBLISH", b"c", bytes(1 << 20)])
-        eventually(lambda: proxy.metric("dropped_clients_total") == before + 1)
+        wait_until(lambda: proxy.metric("dropped_clients_total") == before + 1)
 
 
 def test_commands_wait_while_their_client_does_not_read(proxy):
@@ -158,7 +159,7 @@ def test_commands_wait_while_their_client_does_not_read(proxy):
         wire.ask([b"SET", b"big", bytes(1 << 20)])
         wire.ask("GET big")
         wire.send(*["GET big"] * 200, "SET done 1")
-        eventually(lambda: proxy.metric("buffered_bytes") >= 20 << 20)  # commands wait from 24 MiB on
+        wait_until(lambda: proxy.metric("buffered_bytes") >= 20 << 20)  # commands wait from 24 MiB on
         time.sleep(0.3)
         assert proxy.metric("buffered_bytes") < 70 << 20
         assert other.ask("EXISTS done") == b":0\r\n"

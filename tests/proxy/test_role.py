@@ -4,8 +4,8 @@ import pytest
 import redis
 
 from balsadb.testing import LocalCluster
+from kit.waiting import wait_until
 from local_proxy import local_proxy
-from proxy.wire import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -42,5 +42,5 @@ def test_a_client_that_begins_with_hello_is_connected_to_the_leader():
     with LocalCluster(nodes=3, settings={"election_timeout_ms": 2_000}) as cluster:
         leader = cluster.servers[cluster.wait_leader() - 1]
         with local_proxy(sorted(cluster.servers, key=lambda server: server == leader)) as proxy:
-            eventually(lambda: proxy.metric("members") == 3)
-            eventually(lambda: [role_of_its_node() for _ in range(5)] == ["leader"] * 5)
+            wait_until(lambda: proxy.metric("members") == 3)
+            wait_until(lambda: [role_of_its_node() for _ in range(5)] == ["leader"] * 5)

@@ -10,8 +10,9 @@ import time
 import pytest
 
 from balsadb.proxy.client import WAITED_SECONDS
+from kit.waiting import wait_until
 from local_proxy import local_proxy
-from proxy.wire import Wire, eventually
+from proxy.wire import Wire
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
@@ -39,12 +40,12 @@ def test_a_stalled_proxy_puts_back_what_was_popped_for_a_client_that_left_meanwh
             Wire(path or proxy.port) as client,
         ):
             client.send(f"{pop} jobs 0")
-            eventually(lambda: b"blocked_clients:1" in node.ask("INFO clients"))
+            wait_until(lambda: b"blocked_clients:1" in node.ask("INFO clients"))
             proxy.process.send_signal(signal.SIGSTOP)
             try:
                 time.sleep(WAITED_SECONDS)
                 node.ask(push)
-                eventually(lambda: node.ask("EXISTS jobs") == b":0\r\n")
+                wait_until(lambda: node.ask("EXISTS jobs") == b":0\r\n")
                 if end == "reset":
                     client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
                 if end == "QUIT":
@@ -57,4 +58,4 @@ def test_a_stalled_proxy_puts_back_what_was_popped_for_a_client_that_left_meanwh
                 assert b"$1\r\na\r\n" in client.read()
                 assert node.ask("EXISTS jobs") == b":0\r\n"
             else:
-                eventually(lambda: node.ask("EXISTS jobs") == b":1\r\n")
+                wait_until(lambda: node.ask("EXISTS jobs") == b":1\r\n")

@@ -2,7 +2,6 @@
 
 import shlex
 import socket
-import time
 from collections import deque
 
 from balsadb.resp.decode import encode_command
@@ -15,13 +14,6 @@ def encoded(*commands):
         encode_command([word.encode() for word in shlex.split(one)] if isinstance(one, str) else one)
         for one in commands
     )
-
-
-def eventually(condition, seconds=60):
-    end = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < end
-        time.sleep(0.02)
 
 
 class Wire:

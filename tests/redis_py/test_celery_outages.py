@@ -23,8 +23,8 @@ from balsadb.client.core.session import Session
 from balsadb.client.core.shard import session_keeper
 from balsadb.redis import sockets
 from balsadb.testing import LocalCluster
-from e2e.load import wait_until
 from installed import require_package
+from kit.waiting import wait_until
 from redis_py.test_lost_replies import Forgetful
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]

@@ -11,8 +11,8 @@ import pytest
 import redis
 
 from balsadb.testing import LocalCluster
-from e2e.load import wait_until
 from installed import require_package
+from kit.waiting import wait_until
 from local_proxy import local_proxy
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]

@@ -16,6 +16,7 @@ import redis
 from balsadb.client import ClerkOptions
 from balsadb.redis import Redis, asyncio, failover, sockets
 from balsadb.testing import LocalCluster
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -211,8 +212,8 @@ def test_an_answer_that_is_read_much_later_is_there(r, monkeypatch):
         is_readable = select.select([connection._sock], [], [], 0)[0]
         return connection._sock.recv(65536, socket.MSG_PEEK) if is_readable else b""
 
-    while not (connection._conversation._inbox or b"one" in unread()):  # a quick reply is read while sending
-        time.sleep(0.01)
+    # A quick reply is read while sending.
+    wait_until(lambda: connection._conversation._inbox or b"one" in unread(), 300)
     for module in failover, sockets:
         monkeypatch.setattr(module, "monotonic", lambda: time.monotonic() + 3600)
     assert connection.read_response() == [b"queue", b"one"]

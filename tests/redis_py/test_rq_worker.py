@@ -12,8 +12,8 @@ import pytest
 import redis
 
 from balsadb.redis import Connection, Redis
-from e2e.load import wait_until
 from installed import require_package
+from kit.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 

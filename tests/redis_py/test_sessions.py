@@ -19,7 +19,7 @@ from balsadb.client.protocol.encoding import encode
 from balsadb.redis import Redis, failover, sockets
 from balsadb.redis import asyncio as twin
 from balsadb.testing import LocalCluster
-from e2e.load import wait_until
+from kit.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

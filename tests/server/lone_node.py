@@ -11,6 +11,7 @@ import msgspec
 from balsadb.server.config import ServeConfig
 from balsadb.server.node import Node
 from balsadb.testing import _choose_ports
+from kit.waiting import until
 
 
 def _free_addresses() -> list[str]:
@@ -35,9 +36,7 @@ async def lone_node(path, **settings) -> AsyncIterator[Node]:
         heartbeat_ms=10,
     )
     async with Node(msgspec.structs.replace(config, **settings)) as node:
-        async with asyncio.timeout(10):
-            while node.unready() is not None:  # noqa: ASYNC110
-                await asyncio.sleep(0.005)
+        await until(lambda: node.unready() is None, 10)
         yield node
 
 

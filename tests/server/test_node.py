@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from balsadb.server import process
+from kit.waiting import until
 from server.lone_node import lone_node
 
 
@@ -39,9 +40,7 @@ def test_a_start_says_where_it_serves_and_what_it_found(told, tmp_path):
     async def scenario() -> None:
         members = {1: "db1.test:8001"}
         async with lone_node(tmp_path / "data", cluster=members) as node:
-            async with asyncio.timeout(10):
-                while not node._data.directory.meta.cluster_id:  # noqa: ASYNC110
-                    await asyncio.sleep(0.005)
+            await until(lambda: node._data.directory.meta.cluster_id, 10)
         async with lone_node(tmp_path / "data", cluster=members) as node:
             fields = [fields for event, _, fields in told if event == "started"][-1]
             assert fields["listen"] == node.config.listen

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from balsadb.errors import ClientError
-from e2e.load import wait_until
+from kit.waiting import wait_until
 from soak.deployment import LAGGING, MORTAL, PATIENCE_SECONDS, STEADY, Deployment
 
 SHORT_SECONDS = (2.0, 5.0)

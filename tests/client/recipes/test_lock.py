@@ -15,13 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from balsadb import BlockingClerk, Clerk, LeaseLost, UsageError
-
-
-def until(condition):
-    end = time.monotonic() + 10
-    while not condition():
-        assert time.monotonic() < end
-        time.sleep(0.01)
+from kit.waiting import wait_until
 
 
 @pytest.mark.alone
@@ -78,7 +72,7 @@ def test_a_client_that_takes_it_again_and_again_leaves_it_to_others(clerk, other
     with ThreadPoolExecutor() as threads:
         taking = threads.submit(take)
         try:
-            until(lambda: taken)
+            wait_until(lambda: taken, 10)
             for _ in range(10):
                 before = taken
                 with other.lock("l"):

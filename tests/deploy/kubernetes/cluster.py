@@ -15,9 +15,9 @@ from compatibility import releases
 from deploy.chart import CHART, ROOT
 from deploy.kubernetes.control_plane import ControlPlane
 from deploy.kubernetes.kubelet import DESK, Kubelet
-from e2e.load import wait_until
 from e2e.network import Network
 from installed import require
+from kit.waiting import wait_until
 
 PAGE = ROOT / "docs/kubernetes.md"
 SECONDS = 180

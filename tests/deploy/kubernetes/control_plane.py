@@ -13,8 +13,8 @@ import urllib.request
 from pathlib import Path
 
 from balsadb.testing import free_ports
-from e2e.load import wait_until
 from installed import require
+from kit.waiting import wait_until
 
 NAMESPACE = "/api/v1/namespaces/default"
 

@@ -4,7 +4,6 @@ import contextlib
 import socket
 import subprocess
 import threading
-import time
 from pathlib import Path
 
 import hiredis
@@ -13,16 +12,11 @@ import redis as redis_py
 from balsadb.testing import _choose_ports
 from e2e.migration.migrating import PATIENCE_SECONDS
 from installed import require
+from kit.waiting import wait_until
+from real_redis import answers
 
 EXPIRY = 4_102_444_800
 """A whole minute in the year 2100."""
-
-
-def until(condition):
-    patient_until = time.monotonic() + PATIENCE_SECONDS
-    while not condition():
-        assert time.monotonic() < patient_until
-        time.sleep(0.02)
 
 
 class Redis:
@@ -39,16 +33,7 @@ class Redis:
 
     def start(self):
         self.process = subprocess.Popen(list(map(str, self.command)), stdout=subprocess.DEVNULL)
-        until(self._answers)
-
-    def _answers(self):
-        assert self.process.poll() is None, (self.directory / "log").read_text()
-        with (
-            contextlib.suppress(OSError),
-            socket.create_connection(("127.0.0.1", self.port), 5) as connection,
-        ):
-            connection.sendall(b"PING\r\n")
-            return connection.recv(64).startswith((b"+PONG", b"-NOAUTH"))
+        wait_until(lambda: answers(self.port, self.process, self.directory / "log"), PATIENCE_SECONDS)
 
     def kill(self):
         self.process.kill()
@@ -77,7 +62,10 @@ def redis_cluster(directory, program=None):
             master.client.execute_command(
                 "CLUSTER", "MEET", "127.0.0.1", masters[0].port, masters[0].second_port
             )
-        until(lambda: {one.client.cluster("INFO")["cluster_state"] for one in masters} == {"ok"})
+        wait_until(
+            lambda: {one.client.cluster("INFO")["cluster_state"] for one in masters} == {"ok"},
+            PATIENCE_SECONDS,
+        )
         yield masters
 
 
@@ -86,7 +74,7 @@ def replica_of(master, directory):
     master.client.config_set("repl-diskless-sync-delay", 0)
     master.client.config_set("repl-ping-replica-period", 1)
     with Redis(directory / "replica", "--replicaof", "127.0.0.1", master.port) as replica:
-        until(lambda: replica.client.info("replication")["master_link_status"] == "up")
+        wait_until(lambda: replica.client.info("replication")["master_link_status"] == "up", PATIENCE_SECONDS)
         yield replica
 
 

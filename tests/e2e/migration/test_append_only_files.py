@@ -3,7 +3,6 @@
 import gzip
 import hashlib
 import tempfile
-import time
 
 import pytest
 import redis as redis_py
@@ -30,6 +29,7 @@ from e2e.migration.made_files import (
     text,
 )
 from e2e.migration.migrating import fill, port_of
+from kit.waiting import wait_until
 
 BASE = rdb(aux(b"aof-base", b"1"), text("n", b"1"), text("removed", b"1"))
 STREAM = (
@@ -45,8 +45,7 @@ def test_the_files_of_a_real_redis_are_replayed(cluster, old, new, tmp_path, mon
     monkeypatch.setattr(scratch, "CACHE_BYTES", 1_000)
     old.set("counter", 1)
     old.config_set("appendonly", "yes")
-    while old.info("persistence")["aof_rewrite_in_progress"]:
-        time.sleep(0.01)
+    wait_until(lambda: not old.info("persistence")["aof_rewrite_in_progress"], 300)
     old.config_set("appendfsync", "always")
     fill(old, 300)
     old.eval("redis.call('incr', KEYS[1]) redis.call('expire', KEYS[1], 86400)", 1, "counter")

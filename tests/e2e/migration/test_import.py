@@ -32,7 +32,7 @@ from e2e.migration.migrating import (
     url_of,
     url_without,
 )
-from e2e.migration.sources import until
+from kit.waiting import wait_until
 
 MANY = 300
 """Elements of a collection that is copied in slices here."""
@@ -250,7 +250,7 @@ def test_keys_that_are_new_or_have_expired_are_neither_lost_nor_changing(cluster
         old.set("new", "1")
         old.pexpire("brief", 300)
         assert importer.restore() == 0
-        until(lambda: not old.exists("brief"))
+        wait_until(lambda: not old.exists("brief"), PATIENCE_SECONDS)
         assert importer.catch_up() == 0
     assert new.keys() == [b"new"]
 

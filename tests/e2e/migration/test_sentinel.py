@@ -16,9 +16,10 @@ import redis as redis_py
 from redis.sentinel import Sentinel
 
 from e2e.migration.migrating import PATIENCE_SECONDS, url_without
-from e2e.migration.sources import Redis, replica_of, until
+from e2e.migration.sources import Redis, replica_of
 from e2e.migration.test_sources import ending, run, words
 from installed import require
+from kit.waiting import wait_until
 
 GUIDE = Path(__file__).parents[3] / "docs/migration.md"
 DOWN_AFTER_SECONDS = 2
@@ -42,7 +43,7 @@ def monitored(directory, replicas):
         )
         sentinel.command[1:1] = [settings, "--sentinel"]
         stack.enter_context(sentinel)
-        until(lambda: all(one.client.pubsub_channels() for one in (master, *others)))
+        wait_until(lambda: all(one.client.pubsub_channels() for one in (master, *others)), PATIENCE_SECONDS)
         yield sentinel, master, *others
 
 
@@ -73,7 +74,7 @@ def writing(port, acknowledged):
 
 def wait_for_writes(acknowledged):
     before = len(acknowledged)
-    until(lambda: len(acknowledged) > before + 10)
+    wait_until(lambda: len(acknowledged) > before + 10, PATIENCE_SECONDS)
 
 
 @contextmanager
@@ -133,7 +134,7 @@ def test_a_failover_behind_a_pause_fails_the_import_and_its_repetition(cluster, 
         command = words(master.url, cluster.servers[0], "--follow")
         with writing(sentinel.port, acknowledged), warned_and_in_step(command) as process:
             master.client.client_pause(int(PATIENCE_SECONDS * 1000), all=False)
-            until(lambda: replica.client.info("replication")["role"] == "master")
+            wait_until(lambda: replica.client.info("replication")["role"] == "master", PATIENCE_SECONDS)
             wait_for_writes(acknowledged)
             process.send_signal(signal.SIGINT)
             status, said = ending(process)
@@ -150,7 +151,7 @@ def test_a_healthy_server_with_sentinels_is_a_source(cluster, new, tmp_path, rep
     with monitored(tmp_path, replicas) as (_, master, *others):
         source = [master, *others][-1]
         master.client.set("key", 1)
-        until(source.client.dbsize)
+        wait_until(source.client.dbsize, PATIENCE_SECONDS)
         status, said = run(url_without(source.client, *denied.split()), cluster.servers[0])
     assert (status, new.keys()) == (0, [b"key"]), said
     assert ("Sentinel monitors" in said) == (denied != "-pubsub")

@@ -15,7 +15,8 @@ from balsadb.testing import LocalCluster
 from certificates import client_tls, server_settings
 from e2e.migration.contents import contents, raw
 from e2e.migration.migrating import PATIENCE_SECONDS, port_of, url_of
-from e2e.migration.sources import Redis, redis_cluster, replica_of, until
+from e2e.migration.sources import Redis, redis_cluster, replica_of
+from kit.waiting import wait_until
 
 
 def words(url, servers, *flags):
@@ -107,10 +108,12 @@ def test_sigterm_ends_following_as_ctrl_c_does(cluster, old, new):
 def test_a_replica_is_a_source_only_while_it_has_its_master(cluster, new, tmp_path):
     with Redis(tmp_path) as master, replica_of(master, tmp_path) as replica:
         master.client.set("key", 1)
-        until(replica.client.dbsize)
+        wait_until(replica.client.dbsize, PATIENCE_SECONDS)
         assert run(replica.url, cluster.servers[0])[0] == 0
         master.kill()
-        until(lambda: replica.client.info("replication")["master_link_status"] == "down")
+        wait_until(
+            lambda: replica.client.info("replication")["master_link_status"] == "down", PATIENCE_SECONDS
+        )
         status, said = run(replica.url, cluster.servers[0], "--continue")
     assert (status, new.keys()) == (1, [b"key"])
     assert "a replica that has lost its master" in said
@@ -128,14 +131,14 @@ def test_a_replica_whose_master_is_frozen_is_no_source(cluster, new, tmp_path):
 def test_following_stops_when_a_replica_loads_an_empty_master(cluster, new, tmp_path):
     with Redis(tmp_path) as master, replica_of(master, tmp_path) as replica:
         master.client.set("key", 1)
-        until(replica.client.dbsize)
+        wait_until(replica.client.dbsize, PATIENCE_SECONDS)
         with in_step(replica.url, cluster) as process:
             process.send_signal(signal.SIGSTOP)  # so that it does not see the link down
             master.kill()
             (tmp_path / "dump.rdb").unlink(missing_ok=True)
             master.start()
             master.client.config_set("repl-diskless-sync-delay", 0)
-            until(lambda: not replica.client.dbsize())
+            wait_until(lambda: not replica.client.dbsize(), PATIENCE_SECONDS)
             process.send_signal(signal.SIGCONT)
             assert ending(process)[0] == 1
     assert new.keys() == [b"key"]

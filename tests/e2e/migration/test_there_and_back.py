@@ -16,8 +16,9 @@ import pytest
 import redis as redis_py
 
 from e2e.migration.contents import contents
-from e2e.migration.migrating import port_of
-from e2e.migration.sources import EXPIRY, Redis, redis_cluster, until
+from e2e.migration.migrating import PATIENCE_SECONDS, port_of
+from e2e.migration.sources import EXPIRY, Redis, redis_cluster
+from kit.waiting import wait_until
 
 PROGRAMS = [name or None for name in os.environ.get("BALSADB_TEST_REDIS", "").split(os.pathsep)]
 
@@ -91,7 +92,7 @@ def import_under_writes(cluster, url, client):
             with writes(client) as rounds:
                 assert any(line.startswith("In step") for line in process.stdout)
                 before = len(rounds)
-                until(lambda: len(rounds) > before + 20)
+                wait_until(lambda: len(rounds) > before + 20, PATIENCE_SECONDS)
             process.send_signal(signal.SIGINT)
             process.communicate()
         finally:

@@ -14,10 +14,10 @@ import pytest
 
 from balsadb import __version__
 from compatibility.releases import LAST, ROOT, sources
-from e2e.load import wait_until
 from e2e.network import Network
 from e2e.systemd.machine import Machine
 from installed import require
+from kit.waiting import wait_until
 from operations_page import GUIDES, Block, read, settings, steps
 
 pytestmark = [pytest.mark.long, pytest.mark.needs("Linux")]

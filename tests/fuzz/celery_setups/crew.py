@@ -6,11 +6,11 @@ import contextlib
 import multiprocessing
 import os
 import signal
-import time
 from collections.abc import Callable
 
 from fuzz.celery_setups.plan import Worker
 from fuzz.celery_setups.shop import Shop
+from kit.waiting import wait_until
 
 _FORKS = multiprocessing.get_context("forkserver")  # imports Celery once, and shares no connection
 _FORKS.set_forkserver_preload(["fuzz.celery_setups.shop", "celery.apps.worker", "celery.worker.consumer"])
@@ -24,12 +24,15 @@ class Crew:
 
     def wait(self, is_so: Callable[[], object], what: str) -> None:
         """Wait for a condition. No worker may exit meanwhile."""
-        end = time.monotonic() + self._patience
-        while not is_so():
+
+        def has_come() -> bool:
+            if is_so():
+                return True
             for worker, process in self._processes.items():
                 assert process.is_alive(), f"{worker.name} has exited with {process.exitcode}"
-            assert time.monotonic() < end, f"waited in vain until {what}"
-            time.sleep(0.05)
+            return False
+
+        wait_until(has_come, self._patience, what, every=0.05)
 
     def start(self) -> None:
         """Start the workers that are not running, and wait until they consume."""

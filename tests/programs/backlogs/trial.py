@@ -17,8 +17,8 @@ import redis
 
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
+from kit.waiting import wait_until
 from programs.backlogs.connection import PATIENCE_SECONDS, connect
-from programs.place import eventually
 
 ABANDONED = 1_000
 """Jobs of a dead worker, in the programs whose workers hold only as many as they prefetch."""
@@ -53,7 +53,7 @@ class Trial:
         self._cluster.__enter__()
         os.environ.update(SENTINELS=",".join(self._cluster.servers), RAN=str(self._ran))
         self.redis = connect()
-        eventually(lambda: self.redis.config_get("script-max-steps"))  # appears at feature level 4
+        wait_until(lambda: self.redis.config_get("script-max-steps"), 20)  # appears at feature level 4
         self._first_term = self._term()
         return self
 

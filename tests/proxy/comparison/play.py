@@ -3,9 +3,9 @@
 import contextlib
 import itertools
 import random
-import time
 
 from balsadb.sim.commands.scripts import LIBRARIES
+from kit.waiting import comes_true
 from proxy.comparison.calls import DATABASES, Calls
 from proxy.comparison.client import Client, Difference
 from proxy.comparison.command import command
@@ -132,12 +132,7 @@ class Play:
 
     def until(self, condition):
         """Wait for a condition; return False if it does not come."""
-        end = time.monotonic() + self.rig.patience
-        while not condition():
-            if time.monotonic() > end:
-                return False
-            time.sleep(POLL_SECONDS)
-        return True
+        return comes_true(condition, self.rig.patience, every=POLL_SECONDS)
 
     def settle(self):
         """Wait until both nodes have as many waiters and subscribers as there are among the clients."""

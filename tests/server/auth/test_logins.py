@@ -12,6 +12,7 @@ from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.server.auth import logins, passwords
 from balsadb.server.auth.logins import Logins
 from balsadb.server.auth.passwords import hash_password
+from kit.waiting import until
 
 WRONG = b"WRONGPASS invalid username-password pair or user is disabled."
 
@@ -71,12 +72,6 @@ def play(test):
             gate.close()
 
     asyncio.run(run())
-
-
-async def until(condition):
-    """Wait for a condition; `play` has the deadline."""
-    while not condition():  # noqa: ASYNC110
-        await asyncio.sleep(0.001)
 
 
 async def answer(gate, user=b"shop", password=b"secret", address="1.2.3.4"):
@@ -195,8 +190,7 @@ def test_few_passwords_wait_and_more_are_told_to_come_again(threads):
             asyncio.ensure_future(answer(gate, password=b"%d" % n, address=f"10.0.{n}.1"))
             for n in range(room)
         ]
-        while len(threads.checked) < logins.CHECKS_MAX:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await until(lambda: len(threads.checked) >= logins.CHECKS_MAX)
         await asyncio.sleep(0.01)  # and no more begin
         assert len(threads.checked) == logins.CHECKS_MAX
         late = await answer(gate, password=b"late", address="10.1.0.1")

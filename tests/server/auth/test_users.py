@@ -17,6 +17,7 @@ from balsadb.kv.protocol.errors import DEFAULT_USER
 from balsadb.kv.protocol.reply import OK
 from balsadb.server.auth import logins, passwords
 from balsadb.server.auth.user_changes import make_loggable
+from kit.waiting import until
 from server.clients.test_preauth_connection import WRONG
 from server.lone_node import lone_node
 
@@ -329,8 +330,7 @@ def test_users_are_there_after_a_start_from_the_log_and_from_the_state(tmp_path)
     async def before(node, admin):
         await make_alice(admin)
         await admin("RAFT SNAPSHOT")
-        while not node.status().snapshot_index:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await until(lambda: node.status().snapshot_index)
         await admin("ACL SETUSER bob on >builder +get ~*")
 
     async def after(node, admin):
@@ -375,8 +375,7 @@ def test_a_password_gets_nowhere(tmp_path, capfd):
             f"ONCE {id} 1 1 AUHT alice Tr0ub4dor", "AUHT alice Tr0ub4dor", "ACL SETUSER alice +Tr0ub4dor"
         )
         await admin("RAFT SNAPSHOT")
-        while not node.status().snapshot_index:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await until(lambda: node.status().snapshot_index)
 
     play(tmp_path, test)
     files = [path for path in tmp_path.rglob("*") if path.is_file()]

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from kit.waiting import until
 from server.auth.test_users import connected, make_alice, play
 
 GONE = b"-NOPERM the user was deleted or switched off; this request did nothing"
@@ -21,8 +22,7 @@ async def follow(client, prefix: str = "") -> int:
 
 async def parked(node, count: int = 1) -> None:
     """Wait until clients wait for a change."""
-    while node.replica.queues.waiting < count:  # noqa: ASYNC110
-        await asyncio.sleep(0.005)
+    await until(lambda: node.replica.queues.waiting >= count)
 
 
 def names(reply) -> list[bytes]:

@@ -17,6 +17,7 @@ from balsadb.server.backup.schedule import PATIENCE_LOOKS, BackupSchedule, Repor
 from balsadb.server.backup.taking import Hung, Unavailable, run_process
 from balsadb.storage.backup.listing import find_saved
 from balsadb.storage.backup.saved import Outcome
+from kit.waiting import until
 from server.http.test_server import ask
 from server.lone_node import lone_node
 
@@ -227,13 +228,11 @@ def test_a_node_puts_backups_into_a_bucket_and_says_why_it_can_not(tmp_path, mon
         settings = {"backup_dir": "s3://backups/here", "backup_every_ms": 1_500, "backup_keep": 1}
         async with lone_node(tmp_path / "data", **settings) as node, asyncio.timeout(240):
             schedule = node._introspection.backup_schedule
-            while schedule.made < 2:  # noqa: ASYNC110
-                await asyncio.sleep(0.05)
+            await until(lambda: schedule.made >= 2)
             (saved,) = await asyncio.to_thread(find_saved, "s3://backups/here")
             assert saved.info is not None
             monkeypatch.setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:1")
-            while not schedule.problem:  # noqa: ASYNC110
-                await asyncio.sleep(0.05)
+            await until(lambda: schedule.problem)
             port = int(node.config.http_listen.rpartition(":")[2])
             reason = "s3://backups/here: Could not connect to the endpoint URL"
             assert f'balsadb_backup_problem{{reason="{reason}' in (await ask(port, "/metrics"))[1]
@@ -255,16 +254,14 @@ def test_a_node_puts_backups_into_its_directory(tmp_path, monkeypatch):
         async with lone_node(tmp_path / "data", **settings) as node, asyncio.timeout(240):
             schedule = node._introspection.backup_schedule
             port = int(node.config.http_listen.rpartition(":")[2])
-            while schedule.made < 3:  # noqa: ASYNC110
-                await asyncio.sleep(0.05)
+            await until(lambda: schedule.made >= 3)
             names = sorted(name for name in os.listdir(tmp_path / "backups") if name.endswith(".balsa"))
             assert 2 <= len(names) <= 3
             status = json.loads((await ask(port, "/status"))[1])
             assert (status["backups"], status["backup_problem"]) != ("", None)
             assert 0 <= status["backup_age_ms"] < 60_000
             os.rename(tmp_path / "backups", tmp_path / "away")
-            while not schedule.problem:  # noqa: ASYNC110
-                await asyncio.sleep(0.05)
+            await until(lambda: schedule.problem)
             assert "no directory" in schedule.problem
             metrics = (await ask(port, "/metrics"))[1]
             assert f'balsadb_backup_problem{{reason="{schedule.problem}"}} 1.0' in metrics

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from kit.waiting import until
 from server.lone_node import lone_node, redis
 
 
@@ -38,9 +39,7 @@ def test_a_client_that_leaves_while_it_waits_takes_nothing(tmp_path, inputs, pau
         async with lone_node(tmp_path) as node:
             for _ in range(5):
                 await leave(node, *inputs, pause=pause)
-            async with asyncio.timeout(10):
-                while node.replica.queues.waiting or len(node.registry.clients()):  # noqa: ASYNC110
-                    await asyncio.sleep(0.01)
+            await until(lambda: not (node.replica.queues.waiting or len(node.registry.clients())), 10)
             assert await redis(node, b"RPUSH q a", b"LLEN q") == [b":1", b":1"]
 
     asyncio.run(scenario())
@@ -75,8 +74,7 @@ def test_invalidations_and_messages_reach_a_client_while_it_is_blocked(tmp_path,
             writer.write(b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET k\r\nSUBSCRIBE news\r\n")
             await reader.readuntil(b"news\r\n:1\r\n")
             writer.write(blocked + b"\r\nECHO last\r\n")
-            while not node.replica.queues.waiting:  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+            await until(lambda: node.replica.queues.waiting)
             await redis(node, b"SET k v")
             assert await reader.readuntil(b"k\r\n") == b">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n"
             await redis(node, b"PUBLISH news a", b"PUBLISH news b")

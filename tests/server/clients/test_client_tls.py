@@ -11,15 +11,10 @@ import uvloop
 from balsadb.client.config.tls import client_context
 from balsadb.server.clients.net import flow_control
 from certificates import client_tls
+from kit.waiting import until
 from server.lone_node import lone_node
 
 LOOPS = [uvloop.new_event_loop, asyncio.new_event_loop]
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
 
 
 @pytest.mark.slow
@@ -38,18 +33,18 @@ def test_one_that_leaves_while_it_is_not_read_does_not_keep_its_place(
             host, port = node.config.listen.split(":")
             context = client_context(client_tls(certificates))
             _, writer = await asyncio.open_connection(host, int(port), ssl=context)
-            await until(lambda: clients)
+            await until(lambda: clients, 10)
             [client] = clients.values()
             # Nothing is answered for now.
             node._driver.clients = SimpleNamespace(finished=node._registry.finished, flush=lambda: None)
             writer.write(b"SET a 1\r\nQUIT\r\n")
-            await until(lambda: client._flow.closing)
+            await until(lambda: client._flow.closing, 10)
             writer.transport.abort()
             for _ in range(50):
                 await asyncio.sleep(0)  # the loop hears of it
             node._driver.clients = node._registry
             node._driver.wake()
-            await until(lambda: not clients)
+            await until(lambda: not clients, 10)
 
     with asyncio.Runner(loop_factory=make_loop) as runner:
         runner.run(play())

@@ -19,6 +19,7 @@ from balsadb.kv.apply.runners import READS
 from balsadb.proxy.server import Proxy, ProxyConfig
 from balsadb.server.clients.net import in_process
 from balsadb.util.address import parse_address
+from kit.waiting import until
 from server.lone_node import _free_addresses, lone_node
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
@@ -51,8 +52,7 @@ class Scene:
         return [b"done"]
 
     async def until_reads(self, count):
-        while len(self.node.replica.long_reads.queue.orders()) != count:  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
+        await until(lambda: len(self.node.replica.long_reads.queue.orders()) == count)
 
     @contextlib.asynccontextmanager
     async def sending(self, data, through_proxy=False):

@@ -14,6 +14,7 @@ from balsadb.server.auth import logins, passwords
 from balsadb.server.clients.context.login import Login
 from balsadb.server.clients.net import preauth_connection
 from balsadb.server.clients.net.preauth_connection import LoginConnection
+from kit.waiting import until
 from server.lone_node import lone_node
 
 WRONG = b"-WRONGPASS invalid username-password pair or user is disabled.\r\n"
@@ -67,12 +68,6 @@ async def client(node):
         writer.close()
         with contextlib.suppress(OSError):
             await writer.wait_closed()
-
-
-async def until(condition):
-    """Wait for a condition; `play` has the deadline."""
-    while not condition():  # noqa: ASYNC110
-        await asyncio.sleep(0.001)
 
 
 async def said(node, *groups, end=True):

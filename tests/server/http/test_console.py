@@ -13,6 +13,7 @@ from balsadb.server.auth import logins, passwords
 from balsadb.server.http import console
 from balsadb.storage.backup.file import verify_backup
 from certificates import server_settings
+from kit.waiting import until
 from server.lone_node import lone_node, redis
 
 OWN = {"X-BalsaDB": "1", "Sec-Fetch-Site": "same-origin"}
@@ -112,8 +113,7 @@ def test_one_may_listen_for_a_while(tmp_path, monkeypatch):
 
         monkeypatch.setattr(loop, "call_later", note_the_end)
         listening = asyncio.ensure_future(page.post("commands", sent))
-        while not any(client.monitoring for client in node.registry.clients()):  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await until(lambda: any(client.monitoring for client in node.registry.clients()))
         assert await redis(node, b"SET k v") == [b"+OK"]
         (end,) = ends
         call_later(0.01, end)  # the time is up

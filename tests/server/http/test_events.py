@@ -12,6 +12,7 @@ import pytest
 from balsadb.server.http import events as events_module
 from balsadb.server.http import server as http
 from balsadb.server.http.events import QUEUE_MAX, STREAMS_MAX
+from kit.waiting import until
 from server.lone_node import lone_node
 
 HEAD = b"HEAD /events HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
@@ -74,12 +75,6 @@ class Served:
         await http.stop(self.runner)
 
 
-async def until(condition) -> None:
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
-
-
 @pytest.fixture(autouse=True)
 def quick(monkeypatch):
     monkeypatch.setattr(events_module, "PERIOD_SECONDS", 0.01)
@@ -111,7 +106,7 @@ def test_an_event_is_made_once_for_all_readers_and_not_at_all_for_none():
                     await reader.event()
                     numbers += [(await reader.event())[1]["number"] for _ in range(10)]
                 assert len({*ours, *theirs}) < 20
-            await until(lambda: served.events.readers == 0)
+            await until(lambda: served.events.readers == 0, 10)
             asked = served.asked
             await asyncio.sleep(0.05)
             assert served.asked <= asked + 1
@@ -175,7 +170,7 @@ def test_a_reader_that_does_not_read_is_dropped_with_bounded_memory_and_others_g
             slow = Reader(served.port)
             await slow.__aenter__()
             slow.output.transport.pause_reading()
-            await until(lambda: served.events.readers == 2)
+            await until(lambda: served.events.readers == 2, 10)
             seen = 0
             async with asyncio.timeout(20):
                 while served.events.readers == 2:
@@ -196,7 +191,7 @@ def test_a_reader_that_leaves_leaves_nothing_behind_not_even_a_word_in_the_log(w
             async with Reader(served.port) as reader:
                 await reader.event()
                 getattr(reader.output.transport, way)()
-            await until(lambda: served.events.readers == 0)
+            await until(lambda: served.events.readers == 0, 10)
 
     asyncio.run(run())
     assert [record.getMessage() for record in caplog.records] == []
@@ -243,7 +238,7 @@ def test_a_stop_does_not_wait_for_a_reader_that_does_not_read():
         slow = Reader(served.port)
         await slow.__aenter__()
         slow.output.transport.pause_reading()
-        await until(lambda: served.asked > 3)
+        await until(lambda: served.asked > 3, 10)
         loop = asyncio.get_running_loop()
         began = loop.time()
         await served.__aexit__()

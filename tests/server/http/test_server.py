@@ -18,6 +18,7 @@ from balsadb.server.auth.logins import Logins
 from balsadb.server.backup.taking import Unavailable
 from balsadb.server.http import server as http
 from balsadb.server.http.access import Access
+from kit.waiting import until
 
 
 class Copies:
@@ -200,8 +201,7 @@ def test_a_client_that_does_not_read_its_answers_keeps_no_place():
         asking = loop.create_task(
             loop.sock_sendall(greedy, b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n" * 100_000)
         )
-        while not any(c.transport.get_write_buffer_size() for c in runner.server.connections):  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await until(lambda: any(c.transport.get_write_buffer_size() for c in runner.server.connections))
         silent = [await asyncio.open_connection("127.0.0.1", port) for _ in range(12)]
         try:
             assert await ask(port, "/livez") == (200, "ok")

@@ -12,6 +12,7 @@ from balsadb.server.peers import connections as module
 from balsadb.server.peers.addresses import AddressBook
 from balsadb.server.peers.connections import Peers
 from balsadb.wire.frame import PROTOCOL_VERSION, Hello, Welcome, encode_handshake
+from kit.waiting import until
 
 
 class Members:
@@ -38,11 +39,6 @@ class Members:
         server = await asyncio.get_running_loop().create_server(Link, "127.0.0.1", 0)
         self.servers.append(server)
         return server.sockets[0].getsockname()
-
-    async def until(self, condition) -> None:
-        async with asyncio.timeout(5):
-            while not condition():  # noqa: ASYNC110
-                await asyncio.sleep(0.002)
 
 
 def make(configuration: Configuration, book: AddressBook, node: int = 1) -> Peers:
@@ -79,14 +75,14 @@ def test_a_new_member_is_dialled_and_a_removed_one_let_go_after_a_moment(monkeyp
     async def scenario(peers: Peers, others: Members, addresses) -> None:
         addresses[2] = await others.add(2)
         peers.follow()
-        await others.until(lambda: others.connections[2] and 2 in peers.connected)
+        await until(lambda: others.connections[2] and 2 in peers.connected, 5)
         addresses[3] = await others.add(3)
         peers.follow()
-        await others.until(lambda: 3 in peers.connected)
+        await until(lambda: 3 in peers.connected, 5)
         del addresses[2]
         peers.follow()
         assert 2 in peers.connected, "it has to hear that it was removed"
-        await others.until(lambda: not others.connections[2])
+        await until(lambda: not others.connections[2], 5)
         assert peers.connected == {3}
 
     asyncio.run(playing(scenario, TWO))
@@ -99,7 +95,7 @@ def test_a_member_that_comes_back_before_it_was_let_go_keeps_its_link(monkeypatc
     async def scenario(peers: Peers, others: Members, addresses) -> None:
         address = addresses[2] = await others.add(2)
         peers.follow()
-        await others.until(lambda: 2 in peers.connected)
+        await until(lambda: 2 in peers.connected, 5)
         del addresses[2]
         peers.follow()
         addresses[2] = address
@@ -118,9 +114,9 @@ def test_a_removed_node_ends_all_its_links(monkeypatch):
     async def scenario(peers: Peers, others: Members, addresses) -> None:
         addresses[2] = await others.add(2)
         peers.follow()
-        await others.until(lambda: 2 in peers.connected)
+        await until(lambda: 2 in peers.connected, 5)
         peers.follow(alone=True)
-        await others.until(lambda: not others.connections[2])
+        await until(lambda: not others.connections[2], 5)
 
     asyncio.run(playing(scenario, TWO))
 
@@ -153,7 +149,7 @@ def test_a_node_that_joins_dials_no_peer_before_it_is_called():
         addresses[3] = await others.add(3)
         peers.follow()
         link = await call(peers, 2, 4, "")
-        await others.until(lambda: 2 in peers.connected)
+        await until(lambda: 2 in peers.connected, 5)
         assert not others.connections[3]
         link.close()
 
@@ -176,7 +172,7 @@ def test_rule_m1_a_caller_that_the_log_does_not_know_yet_is_answered():
     async def scenario(peers: Peers, others: Members, addresses) -> None:
         host, port = await others.add(9)
         link = await call(peers, 9, 1, f"{host}:{port}")
-        await others.until(lambda: 9 in peers.connected)
+        await until(lambda: 9 in peers.connected, 5)
         assert addresses == {9: (host, port)}
         link.close()
 
@@ -192,7 +188,7 @@ def test_stopping_ends_at_every_moment_after_a_link_broke(rounds):
         peers = make(TWO, book)
         book.known[2] = await others.add(2)
         await peers.start("127.0.0.1", 0)
-        await others.until(lambda: peers.connected == {2})
+        await until(lambda: peers.connected == {2}, 5)
         # Node 2 has called us meanwhile, as every other member does.
         peers._nudges[2].set()
         peers._links[2].abort()

@@ -17,6 +17,7 @@ from balsadb.server.peers import names
 from balsadb.server.peers.addresses import AddressBook
 from balsadb.server.peers.connections import Peers
 from balsadb.wire.frame import Welcome, encode_handshake
+from kit.waiting import comes_true, until
 
 LOOPS = pytest.mark.parametrize("make_loop", [uvloop.new_event_loop, asyncio.new_event_loop])
 
@@ -48,9 +49,7 @@ def resolver(monkeypatch):
     yield resolver
     resolver.open.set()
     # A lookup that is still under way would be joined by one of the same name in the next test.
-    deadline = time.monotonic() + 20
-    while names._under_way and time.monotonic() < deadline:
-        time.sleep(0.005)
+    comes_true(lambda: not names._under_way, 20, every=0.005)
     assert not names._under_way
 
 
@@ -61,11 +60,6 @@ def run(scenario, make_loop=asyncio.new_event_loop) -> None:
 
     with asyncio.Runner(loop_factory=make_loop) as runner:
         runner.run(bounded())
-
-
-async def until(condition) -> None:
-    while not condition():  # noqa: ASYNC110
-        await asyncio.sleep(0.005)
 
 
 class Doors:

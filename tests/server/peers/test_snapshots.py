@@ -25,6 +25,7 @@ from balsadb.storage.state.transfer import Incoming, Outgoing
 from balsadb.wire.frame import FrameDecoder, Welcome, encode_handshake, encode_transfer
 from balsadb.wire.handshake import PROTOCOL_VERSION, Hello
 from balsadb.wire.transfer import Chunk, Installed, Offer, Resume, StateFile
+from kit.waiting import until
 from kv.conftest import write
 from kv.some_log import MEMBERS, SomeLog
 
@@ -225,8 +226,7 @@ async def send_until_the_install(sender, receiver) -> None:
     """Begin a transfer that the receiver can't finish until its replica's `busy` is reset."""
     receiver.replica.busy = 10**9
     sender.sender.send(2, 0)
-    while 10**9 - receiver.replica.busy < 3:  # noqa: ASYNC110
-        await asyncio.sleep(0.001)
+    await until(lambda: 10**9 - receiver.replica.busy >= 3)
 
 
 def test_a_state_arrives_is_installed_and_both_sides_say_so(tmp_path):
@@ -257,8 +257,7 @@ def test_a_partial_state_is_deleted_once_its_sender_has_stayed_away(tmp_path, mo
         await asyncio.sleep(0.05)
         assert path.exists()
         receiver.receiver.left(owner)
-        while path.exists():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await until(lambda: not path.exists())
         removing.cancel()
 
     monkeypatch.setattr(snapshots, "KEEP_SECONDS", 0.01)
@@ -503,13 +502,11 @@ def test_a_copy_that_one_follower_is_being_sent_stays_when_another_one_needs_a_n
         go_on(sender.store, machine, 50)
         sender.replica.snapshot_index = 50
         sender.sender.send(3, 45)
-        while 3 not in sender.sender._copies:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await until(lambda: 3 in sender.sender._copies)
         receiver.replica.busy = 0
         assert (sender.copies, sender.replica.kept) == (["40", "50"], {2: 40, 3: 50})
         await asyncio.gather(*sender.sender._tasks.values())
-        while sender.copies != ["50"]:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await until(lambda: sender.copies == ["50"])
         assert receiver.replica.installed == [40]
 
     between(tmp_path, act)
@@ -534,8 +531,7 @@ def test_a_copy_that_no_peer_asks_for_is_removed_after_a_while(tmp_path, monkeyp
 
     async def act(sender, receiver):
         await sender.send(2)
-        while sender.copies:  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
+        await until(lambda: not sender.copies)
 
     between(tmp_path, act)
 
@@ -548,8 +544,7 @@ def test_a_copy_is_released_on_request_unless_it_is_being_sent(tmp_path):
         await sender.send()
         assert sender.copies == ["40"]
         sender.sender.release()
-        while sender.copies:  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
+        await until(lambda: not sender.copies)
 
     between(tmp_path, act)
 
@@ -609,8 +604,7 @@ def test_stopping_gives_up_what_is_under_way_and_leaves_no_copy(tmp_path):
     async def act(sender, receiver):
         receiver.replica.busy = 10**9
         sender.sender.send(2, 0)
-        while not receiver.inboxes:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await until(lambda: receiver.inboxes)
         await sender.sender.stop()
         assert sender.copies == []
         receiver.replica.busy = 0

@@ -16,6 +16,7 @@ from balsadb.server.peers.connections import Peers
 from balsadb.server.peers.trust import PeerTrust, Secrets
 from balsadb.server.tls.certificates import Certificates, Files
 from balsadb.wire.frame import PROTOCOL_VERSION, Hello, Welcome, encode_handshake
+from kit.waiting import until
 
 LOOPS = [uvloop.new_event_loop, asyncio.new_event_loop]
 MEMBERS = Configuration(voters=(1, 2), members=(Member(1, "a:1"), Member(2, "b:1")))
@@ -70,12 +71,6 @@ class Node:
         return self.peers._server.sockets[0].getsockname()
 
 
-async def until(condition) -> None:
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
-
-
 @contextlib.asynccontextmanager
 async def dialling(one: PeerTrust, two: PeerTrust):
     """Node 2 dials node 1."""
@@ -106,9 +101,9 @@ def test_nodes_with_certificates_of_the_same_ca_send_each_other_messages(
 
     async def scenario() -> None:
         async with dialling(one, two) as (dialler, listener):
-            await until(lambda: dialler.peers.connected == {1})
+            await until(lambda: dialler.peers.connected == {1}, 10)
             dialler.peers.send(1, [Heartbeat(2, 1, 1, 0, 0)])
-            await until(lambda: listener.received == [(Heartbeat(2, 1, 1, 0, 0),)])
+            await until(lambda: listener.received == [(Heartbeat(2, 1, 1, 0, 0),)], 10)
             assert not one.refusals + two.refusals
 
     play(make_loop, scenario)
@@ -132,7 +127,7 @@ def test_a_dialler_with_a_wrong_certificate_is_refused_counted_and_said(
 
     async def scenario() -> None:
         async with dialling(one, two) as (dialler, listener):
-            await until(lambda: one.refusals)
+            await until(lambda: one.refusals, 10)
             assert not listener.received
             assert not dialler.peers.connected
 
@@ -158,7 +153,7 @@ def test_a_listener_with_a_wrong_certificate_hears_no_hello_and_it_is_said(
         dialler = Node(1, one, address)
         await dialler.start()
         try:
-            await until(lambda: one.refusals)
+            await until(lambda: one.refusals, 10)
             assert not heard
             assert not dialler.peers.connected
         finally:
@@ -177,7 +172,7 @@ def test_a_node_without_certificates_does_not_reach_one_with_them(make_loop, cer
 
     async def scenario() -> None:
         async with dialling(one, two) as (dialler, listener):
-            await until(lambda: one.refusals["tls"])
+            await until(lambda: one.refusals["tls"], 10)
             assert not listener.received
             assert not dialler.peers.connected
 
@@ -192,7 +187,7 @@ def test_a_node_with_certificates_does_not_use_one_without_them(make_loop, certi
 
     async def scenario() -> None:
         async with dialling(one, two) as (dialler, listener):
-            await until(lambda: said.append(capsys.readouterr().err) or "speaks TLS" in "".join(said))
+            await until(lambda: said.append(capsys.readouterr().err) or "speaks TLS" in "".join(said), 10)
             assert not listener.received
             assert not dialler.peers.connected
 
@@ -219,7 +214,7 @@ def test_a_connection_without_a_certificate_gets_nowhere(make_loop, certificates
                 writer.close()
             except OSError:
                 pass
-            await until(lambda: one.refusals["tls"])
+            await until(lambda: one.refusals["tls"], 10)
             assert not listener.peers.inbound
         finally:
             await listener.peers.stop()
@@ -239,7 +234,7 @@ def test_nodes_with_different_secrets_do_not_use_each_other(make_loop, tmp_path,
 
     async def scenario() -> None:
         async with dialling(one, two) as (dialler, listener):
-            await until(lambda: one.refusals["secret"] and two.refusals["secret"])
+            await until(lambda: one.refusals["secret"] and two.refusals["secret"], 10)
             assert not listener.received
             assert not dialler.peers.connected
 

@@ -14,6 +14,7 @@ from balsadb.kv.store import lazy_free, read_cache
 from balsadb.server.runtime import checkpoints as checkpoints_module
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.storage.state.rocksdb import StateStore
+from kit.waiting import until
 from kv.some_log import MEMBERS, SomeLog
 
 LOG = SomeLog(60)
@@ -84,9 +85,7 @@ class Writing:
 
     async def until(self, count: int) -> None:
         """Wait for so many checkpoints to be written."""
-        async with asyncio.timeout(20):
-            while len(self.told) < count and not self.faults:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
+        await until(lambda: len(self.told) >= count or self.faults, 20)
 
     async def close(self) -> None:
         await self.writer.stop()
@@ -273,9 +272,7 @@ def test_no_checkpoint_waits_until_what_was_flushed_has_left_memory(tmp_path, mo
         await made.until(1)
         assert store.discarded.leaving
         assert spared == [1]  # else the new memory would be searched for garbage
-        async with asyncio.timeout(20):
-            while store.discarded.leaving:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
+        await until(lambda: not store.discarded.leaving, 20)
 
     writing(tmp_path, act)
 
@@ -287,15 +284,11 @@ def test_old_files_are_collected_in_a_worker_once_at_a_time(tmp_path):
         made.wal.collect_due = True
         made.writer.collect()
         made.writer.collect()
-        async with asyncio.timeout(10):
-            while made.writer._collecting:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
+        await until(lambda: not made.writer._collecting, 10)
         assert made.wal.collected == 1
         made.wal.collect_due = True
         made.writer.collect()
-        async with asyncio.timeout(10):
-            while made.wal.collected < 2:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
+        await until(lambda: made.wal.collected >= 2, 10)
 
     writing(tmp_path, act)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-import time
 from types import SimpleNamespace
 
 from balsadb.kv.store.cached_store import CachedStore
@@ -13,6 +12,7 @@ from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.storage.state.checkpoint_batch import CheckpointBatch
 from balsadb.storage.state.rocksdb import StateStore
+from kit.waiting import until
 
 KEYS = 3 * SLICE_KEYS
 SECONDS_MAX = 30.0
@@ -64,12 +64,6 @@ class Bench:
         checkpoint = self.store.freeze(StateMetadata(STATE_VERSION, index, 1, 0, (1,), b"", (), ()))
         self.writer.add([checkpoint])
 
-    async def until(self, condition) -> None:
-        deadline = time.monotonic() + SECONDS_MAX
-        while not condition():
-            assert time.monotonic() < deadline, "the writer stands still"
-            await asyncio.sleep(0.001)
-
 
 def run(path, use) -> Watched:
     """Let `use` work with a bench in an event loop; returns its state, closed."""
@@ -92,10 +86,10 @@ def test_the_disk_is_waited_for_in_worker_threads_alone(tmp_path):
 
     async def use(bench):
         bench.checkpoint(1)
-        await bench.until(lambda: bench.done == [1])
-        await bench.until(lambda: not bench.store.is_resident(b"key:0"))
+        await until(lambda: bench.done == [1], SECONDS_MAX)
+        await until(lambda: not bench.store.is_resident(b"key:0"), SECONDS_MAX)
         bench.checkpoint(2)
-        await bench.until(lambda: bench.done == [1, 2])
+        await until(lambda: bench.done == [1, 2], SECONDS_MAX)
         assert len(bench.store) == KEYS
         assert bench.state.metadata.keys == KEYS
 
@@ -108,8 +102,8 @@ def test_the_disk_is_waited_for_in_worker_threads_alone(tmp_path):
 def test_what_a_written_checkpoint_leaves_in_memory_is_forgotten_also_when_no_checkpoint_follows(tmp_path):
     async def use(bench):
         bench.checkpoint(1)
-        await bench.until(lambda: bench.done == [1])
-        await bench.until(lambda: not any(bench.store.is_resident(b"key:%d" % n) for n in range(KEYS)))
+        await until(lambda: bench.done == [1], SECONDS_MAX)
+        await until(lambda: not any(bench.store.is_resident(b"key:%d" % n) for n in range(KEYS)), SECONDS_MAX)
 
     run(tmp_path, use)
 

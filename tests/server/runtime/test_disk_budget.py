@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import time
 
 import pytest
 
@@ -11,6 +10,7 @@ from balsadb.server.runtime.disk_budget import Budget, must_close_views, plan
 from balsadb.server.runtime.live_size import LiveSize
 from balsadb.storage.state.rocksdb import Compaction, StateStore
 from balsadb.storage.state.usage import MIB, Usage
+from kit.waiting import wait_until
 
 GIB = 1024 * MIB
 FRESH = Budget()
@@ -89,9 +89,6 @@ def test_eager_compaction_frees_the_space_of_deleted_records(tmp_path):
         assert live.bound(written=5_100) == 100
         store.save_space(Compaction.EAGER, is_tight=True)
         store.compact_soon()
-        end = time.monotonic() + 30
-        while store.usage().state > 100_000:
-            assert time.monotonic() < end
-            time.sleep(0.01)
+        wait_until(lambda: store.usage().state <= 100_000, 30)
     finally:
         store.close()

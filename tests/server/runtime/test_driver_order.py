@@ -15,6 +15,7 @@ from balsadb.replica.effects import Effects
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.ticker import TICK_SECONDS
+from kit.waiting import until
 
 LOOPS = [asyncio.new_event_loop]
 if sys.platform != "win32":
@@ -87,9 +88,7 @@ def test_after_a_pause_of_the_process_buffered_messages_come_before_a_single_tic
             loop.add_reader(woken, stand_still)
             driver.start()
             wake.send(b"x")
-            async with asyncio.timeout(10):
-                while not {"message", "tick"} <= {*replica.seen}:  # noqa: ASYNC110 - both come by themselves
-                    await asyncio.sleep(TICK_SECONDS / 10)
+            await until(lambda: {"message", "tick"} <= {*replica.seen}, 10)
             loop.remove_reader(there)
             loop.remove_reader(woken)
             await driver.stop()

@@ -10,6 +10,7 @@ import pytest
 import uvloop
 
 from balsadb.server.runtime.memory import NEVER, cgroup_limit, freeze_long_work, machine_bytes, owns_process
+from kit.waiting import until
 from server.lone_node import lone_node, redis
 
 CLIENTS = 50
@@ -47,8 +48,7 @@ def test_a_long_lived_connection_leaves_no_garbage_when_it_closes(tmp_path):
         for writer in writers:
             writer.close()
             await writer.wait_closed()
-        while node._registry.clients():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
+        await until(lambda: not node._registry.clients())
         return gc.collect()
 
     async def play() -> int:

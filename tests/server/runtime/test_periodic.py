@@ -15,6 +15,7 @@ from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.telemetry import event_log
 from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.env.scheduler import Scheduler
+from kit.waiting import until
 
 ENDS_THE_NODE = {"checkpoints.py": {"_step"}, "ticker.py": {"_on_timer"}, "sharding.py": {"_step"}}
 """Functions that arm themselves again, where a failure ends the process, is caught, or is impossible."""
@@ -44,9 +45,7 @@ def test_a_failure_is_told_and_ends_nothing(told):
         task.start()
         task.start()
         assert len(calls) == 1
-        async with asyncio.timeout(5):
-            while len(calls) < 5:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
+        await until(lambda: len(calls) >= 5, 5)
         assert task.running
         task.stop()
         task.stop()

@@ -8,6 +8,7 @@ import pytest
 
 from balsadb.kv.search.vectors import calibration, preparation
 from balsadb.storage.directory import search_files
+from kit.waiting import until
 from server.lone_node import get, lone_node, redis
 
 SEARCH = b'FT.SEARCH i "*=>[KNN 1 @v $q]" NOCONTENT PARAMS 2 q '
@@ -44,10 +45,6 @@ def test_codes_outlive_the_process_but_not_the_index(tmp_path, monkeypatch):
             assert await redis(node, SEARCH + vectors[7]) == [b"*2"]
             await redis(node, b"FLUSHALL")
             await checkpoint(node)
-            for _ in range(3_000):
-                if not file.exists():
-                    return
-                await asyncio.sleep(0.01)
-            pytest.fail("the file is still there")
+            await until(lambda: not file.exists(), 60)
 
     asyncio.run(run())

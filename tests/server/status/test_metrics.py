@@ -13,6 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.server.status import metrics
 from balsadb.server.telemetry.counters import OUTCOMES
+from kit.waiting import until
 from server.lone_node import get, lone_node, redis
 
 ROLES = {"leader", "follower", "candidate", "pre-candidate", "learner"}
@@ -118,9 +119,7 @@ def test_checkpoints_are_counted_with_their_bytes_and_times(tmp_path):
     async def run() -> dict:
         async with lone_node(tmp_path / "data") as node:
             await redis(node, b"set k 1", b"raft snapshot")
-            async with asyncio.timeout(10):
-                while node.status().snapshot_index == 0:  # noqa: ASYNC110
-                    await asyncio.sleep(0.01)
+            await until(lambda: node.status().snapshot_index != 0, 10)
             return await scrape(node)
 
     families = asyncio.run(run())

@@ -19,6 +19,7 @@ from balsadb.server.status import survey as survey_module
 from balsadb.server.status.history import Sample, Samples
 from balsadb.server.status.report import Figures, Report
 from balsadb.server.status.survey import Survey, client_ports, dashboard_url
+from kit.waiting import until
 
 NOW_MS = 5_000_000
 STATUS = {"id": 2, "cluster_id": "ab", "role": "leader", "term": 1, "boot": 1, "time_ms": 1000, "commands": 0}
@@ -62,12 +63,6 @@ async def surveyed(answer, passwords=(), connected=(2,), shard=None):
             await asyncio.sleep(0.01)
 
 
-async def until(condition) -> None:
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.002)
-
-
 @pytest.fixture(autouse=True)
 def quick(monkeypatch):
     monkeypatch.setattr(survey_module, "PERIOD_SECONDS", 0.002)
@@ -85,12 +80,12 @@ def test_samples_are_taken_once_each_and_moved_to_this_clock():
             survey,
             asked,
         ):
-            await until(lambda: len(asked) > 4)
+            await until(lambda: len(asked) > 4, 10)
             seconds = survey.samples(whole=True)[2].seconds
             assert [one.time_ms - NOW_MS for one in seconds] == [-900, -800, -700, -600]
             survey.stop()
             survey.follow()
-            await until(lambda: survey.histories == 2)
+            await until(lambda: survey.histories == 2, 10)
             rates = [one.commands_per_second for one in survey.samples(whole=True)[2].seconds]
             assert rates in ([1, 2, 3], [1, 2, 3, 4])
 
@@ -109,7 +104,7 @@ def test_a_member_of_an_older_release_gets_a_rate_and_keeps_its_traceback():
 
     async def run():
         async with surveyed(answer) as (survey, _):
-            await until(lambda: survey.samples(whole=True)[2].hour)
+            await until(lambda: survey.samples(whole=True)[2].hour, 10)
             samples = survey.samples(whole=True)[2]
             assert {one.commands_per_second for one in samples.seconds + samples.hour} == {500}
             assert survey.facts()[2]["applied_index"] == 7
@@ -121,7 +116,7 @@ def test_a_member_of_an_older_release_gets_a_rate_and_keeps_its_traceback():
 def test_a_member_that_has_no_cluster_id_yet_is_not_taken_for_another_server():
     async def run():
         async with surveyed(lambda _: report([1], cluster_id="")) as (survey, _):
-            await until(lambda: survey.facts()[2]["problem"] or survey.facts()[2]["age_ms"] is not None)
+            await until(lambda: survey.facts()[2]["problem"] or survey.facts()[2]["age_ms"] is not None, 10)
             assert survey.facts()[2]["problem"] == ""
 
     asyncio.run(run())
@@ -133,7 +128,7 @@ def test_a_member_that_has_no_cluster_id_yet_is_not_taken_for_another_server():
 def test_the_figures_of_another_server_are_not_taken(answer):
     async def run():
         async with surveyed(lambda _: answer) as (survey, _):
-            await until(lambda: survey.facts()[2]["problem"])
+            await until(lambda: survey.facts()[2]["problem"], 10)
             assert survey.facts()[2]["problem"].endswith("does not answer as this member")
             assert survey.facts()[2]["age_ms"] is None
 
@@ -146,7 +141,7 @@ def test_the_password_goes_only_to_a_connected_peer_and_is_not_tried_again_at_on
 
     async def run():
         async with surveyed(lambda _: b"-ERR not 'a password'\r\n", passwords, connected) as (survey, asked):
-            await until(lambda: survey.facts()[2]["problem"] or not connected)
+            await until(lambda: survey.facts()[2]["problem"] or not connected, 10)
             survey.stop()
             survey.follow()  # as when the page is reloaded
             await asyncio.sleep(0.05)
@@ -162,7 +157,7 @@ CACHE = Shard("cache", 5, (1,))
 def health_of(shard, answer):
     async def run():
         async with surveyed(answer, shard=shard) as (survey, _):
-            await until(lambda: "cache" in survey.health({}, Samples([], [])))
+            await until(lambda: "cache" in survey.health({}, Samples([], [])), 10)
             assert survey.facts() == survey.samples(whole=True) == {}
             return survey.health({}, Samples([], []))["cache"]
 

@@ -16,6 +16,7 @@ from balsadb.server.tls import listener
 from balsadb.server.tls.certificates import Certificates, Files
 from balsadb.server.tls.listener import TlsListener
 from certificates import client_tls
+from kit.waiting import until
 
 LOOPS = [uvloop.new_event_loop, asyncio.new_event_loop]
 
@@ -59,9 +60,7 @@ class Port:
         return reader, writer
 
     async def says(self, word: str) -> None:
-        async with asyncio.timeout(5):
-            while not any(word in sentence for sentence in self.refused):  # noqa: ASYNC110
-                await asyncio.sleep(0.005)
+        await until(lambda: any(word in sentence for sentence in self.refused), 5)
 
 
 def playing(make_loop, scenario, directory, **options) -> None:
@@ -181,8 +180,7 @@ def test_a_crowd_that_says_nothing_holds_no_more_files_than_there_is_room_for(ma
     async def scenario(port: Port) -> None:
         silent = await asyncio.gather(*(port.connect(None) for _ in range(60)))
         over = [asyncio.ensure_future(_nothing_but_the_end(reader)) for reader, _ in silent]
-        while sum(one.done() for one in over) < 55:  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
+        await until(lambda: sum(one.done() for one in over) >= 55)
         assert not port.tls_listener._leaving
         for one, (_, writer) in zip(over, silent, strict=True):
             one.cancel()

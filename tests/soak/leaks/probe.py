@@ -14,24 +14,18 @@ import math
 import re
 import sys
 import tracemalloc
-from collections.abc import Callable
 
 from balsadb.server.clients.net.timeouts import SWEEP_PARTS
 from balsadb.server.runtime import data
 from balsadb.server.status import history
+from kit.waiting import until
 from soak import limits
 from soak.launch import Companion, Launch
 
-POLL_SECONDS = 0.01
 LOG_CACHE_BYTES = 4096
 
 Lines = dict[str, tuple[int, int]]
 """A heap's objects and bytes, by the line of Python that allocated them."""
-
-
-async def _until(condition: Callable[[], bool]) -> None:
-    while not condition():  # noqa: ASYNC110
-        await asyncio.sleep(POLL_SECONDS)
 
 
 class Probe:
@@ -84,8 +78,8 @@ class NodeProbe(Probe):
         replica = self.server.replica
         applied = replica.machine.applied_index
         self.server.take_snapshot()
-        await _until(lambda: replica.snapshot_index >= applied)
-        await _until(lambda: not (replica.is_busy or replica.store.cache.trim()))
+        await until(lambda: replica.snapshot_index >= applied)
+        await until(lambda: not (replica.is_busy or replica.store.cache.trim()))
         for shard in replica.store.table.shards:
             records = list(shard.items())
             shard.clear()
@@ -99,7 +93,7 @@ class NodeProbe(Probe):
 
 class ProxyProbe(Probe):
     async def sessions(self) -> list[str]:
-        await _until(lambda: len(self.server.connections) <= 1)  # the lasting one
+        await until(lambda: len(self.server.connections) <= 1)  # the lasting one
         clients = [client for upstream in self.server.upstreams.all for client in upstream.core._clients]
         return [client.keeper.session.id.decode() for client in clients if client.keeper.session]
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, TextIO
 
 from balsadb.testing import LocalCluster
-from e2e.load import wait_until
+from kit.waiting import wait_until
 from local_proxy import local_proxy
 from soak.deployment import PATIENCE_SECONDS
 from soak.launch import NODE, python_with

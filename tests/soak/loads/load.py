@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 import redis
 
 from balsadb import BlockingClerk
+from kit.waiting import comes_true
 from soak.deployment import PATIENCE_SECONDS, Deployment
 from soak.results import WrongResult
 
@@ -97,9 +98,7 @@ class Load:
 
     def wait_for(self, condition: Callable[[], object]) -> None:
         """Wait until the condition holds, or until patience runs out."""
-        end = time.monotonic() + PATIENCE_SECONDS
-        while not condition() and time.monotonic() < end:
-            time.sleep(0.1)
+        comes_true(condition, PATIENCE_SECONDS, every=0.1)
 
     def _run(self) -> None:
         due = time.monotonic() + self.random.random() * min(1.0, 1 / self.rate)

@@ -12,6 +12,7 @@ from balsadb.storage.backup.file import verify_backup, write_backup
 from balsadb.storage.backup.restore import restore
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.state.rocksdb import StateStore
+from kit.waiting import until
 from server.lone_node import lone_node, redis
 
 LIMIT = (b"maxmemory", b"10")
@@ -54,8 +55,7 @@ def test_the_restored_keys_count_towards_the_restored_limit(tmp_path):
 
     async def scenario() -> None:
         async with lone_node(tmp_path / "data", cluster={1: MEMBER}) as node, asyncio.timeout(60):
-            while node.replica.machine.databases.unmeasured is not None:  # noqa: ASYNC110
-                await asyncio.sleep(0.005)
+            await until(lambda: node.replica.machine.databases.unmeasured is None)
             [reply] = await redis(node, b"SET new 1")
             assert reply.startswith(b"-OOM")
 

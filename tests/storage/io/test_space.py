@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import fcntl
 import os
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -13,6 +11,7 @@ import pytest
 from balsadb.storage.io import space
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.io.space import STEP_BYTES, SpaceKeeper, open_whole, remove_gently
+from kit.waiting import wait_until
 
 CONTENT = os.urandom(3 * STEP_BYTES + 7)
 
@@ -34,13 +33,6 @@ def freed(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
 
 IN_STEPS = [2 * STEP_BYTES + 7, STEP_BYTES + 7, 7]
-
-
-def until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 20
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.002)
 
 
 @pytest.mark.needs("Linux")
@@ -66,20 +58,20 @@ def test_a_file_that_other_code_removes_is_freed_in_steps(tmp_path: Path, freed:
     (tmp_path / "1.sst").write_bytes(CONTENT)
     (tmp_path / "other").write_bytes(CONTENT)
     keeper = SpaceKeeper(str(tmp_path), ".sst", 10)
-    until(lambda: "1.sst" in keeper.names)
+    wait_until(lambda: "1.sst" in keeper.names, 20)
     (tmp_path / "1.sst").unlink()
     (tmp_path / "other").unlink()
-    until(lambda: freed == IN_STEPS and not keeper.names)
+    wait_until(lambda: freed == IN_STEPS and not keeper.names, 20)
     keeper.close()
 
 
 def test_a_file_with_another_name_stays_whole(tmp_path: Path, freed: list[int]) -> None:
     (tmp_path / "1.sst").write_bytes(CONTENT)
     keeper = SpaceKeeper(str(tmp_path), ".sst", 10)
-    until(lambda: "1.sst" in keeper.names)
+    wait_until(lambda: "1.sst" in keeper.names, 20)
     os.link(tmp_path / "1.sst", tmp_path / "copy")
     (tmp_path / "1.sst").unlink()
-    until(lambda: not keeper.names)
+    wait_until(lambda: not keeper.names, 20)
     keeper.close()
     assert (tmp_path / "copy").read_bytes() == CONTENT
     assert not freed
@@ -110,7 +102,7 @@ def test_no_more_files_are_held_than_allowed_and_none_after_the_end(tmp_path: Pa
         (tmp_path / f"{number}.sst").write_bytes(b"x")
     before = set(os.listdir("/dev/fd"))
     keeper = SpaceKeeper(str(tmp_path), ".sst", 3)
-    until(lambda: len(keeper.names) == 3)
+    wait_until(lambda: len(keeper.names) == 3, 20)
     keeper.close()
     assert not keeper.names
     assert set(os.listdir("/dev/fd")) <= before

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import os
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from balsadb.storage.io import writeback
 from balsadb.storage.io.writeback import FOLLOWED_MAX, HANDED_BYTES, Writeback
+from kit.waiting import wait_until
 
 
 class Merging:
@@ -57,18 +57,11 @@ def merging(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Merging
     assert merging.open_files == 0
 
 
-def until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 20
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.002)
-
-
 @pytest.mark.needs("/proc")
 def test_a_file_that_grows_is_handed_over_piece_by_piece_and_each_byte_once(merging: Merging) -> None:
     for piece in range(3):
         merging.write("new.sst", HANDED_BYTES)
-        until(lambda piece=piece: len(merging.handed) == piece + 1)  # type: ignore[misc]
+        wait_until(lambda piece=piece: len(merging.handed) == piece + 1, 20)  # type: ignore[misc]
     assert merging.handed == [("new.sst", piece * HANDED_BYTES, HANDED_BYTES) for piece in range(3)]
 
 
@@ -77,7 +70,7 @@ def test_other_files_are_left_alone(merging: Merging) -> None:
     merging.write("before.sst", 1)
     merging.write("LOG", 1)
     merging.write("new.sst", 1)
-    until(lambda: bool(merging.handed))
+    wait_until(lambda: bool(merging.handed), 20)
     assert merging.handed == [("new.sst", 0, 1)]
 
 
@@ -85,16 +78,16 @@ def test_other_files_are_left_alone(merging: Merging) -> None:
 def test_few_files_are_held_open_however_many_are_written(merging: Merging) -> None:
     for number in range(3 * FOLLOWED_MAX):
         merging.write(f"{number}.sst", 1)
-        until(lambda number=number: len(merging.handed) == number + 1)  # type: ignore[misc]
+        wait_until(lambda number=number: len(merging.handed) == number + 1, 20)  # type: ignore[misc]
         assert merging.open_files <= FOLLOWED_MAX + 1
 
 
 @pytest.mark.needs("/proc")
 def test_no_file_is_held_open_after_the_writing_has_ended(merging: Merging) -> None:
     merging.write("new.sst", 1)
-    until(lambda: merging.open_files == 1)
+    wait_until(lambda: merging.open_files == 1, 20)
     merging.goes_on.clear()
-    until(lambda: merging.open_files == 0)
+    wait_until(lambda: merging.open_files == 0, 20)
 
 
 @pytest.mark.needs("/proc")
@@ -112,10 +105,10 @@ def test_a_file_that_vanishes_is_no_reason_to_end(
 
     monkeypatch.setattr(os, "open", fail_once)
     merging.write("new.sst", 1)
-    until(lambda: bool(gone))
+    wait_until(lambda: bool(gone), 20)
     merging.follower.look()
     merging.write("newer.sst", 1)
-    until(lambda: bool(merging.handed))
+    wait_until(lambda: bool(merging.handed), 20)
 
 
 @pytest.mark.needs("Linux")
