@@ -35,7 +35,7 @@ from balsadb import Clerk, ClientError, OutcomeUnknown
 from balsadb.client import ClerkOptions
 from balsadb.testing import LocalCluster
 from cutting_proxy import CuttingProxy
-from harness import BenchError, Machine, free_ports, raft_fact, resp_call, run_main
+from harness import BenchError, Machine, raft_fact, resp_call, run_main
 from kit.waiting import wait_until
 
 CALL_SECONDS = 60.0
@@ -254,12 +254,10 @@ class Nemesis:
 
 async def run(cluster: LocalCluster, options: argparse.Namespace) -> Result:
     """Run the load under fault injection, then check the results."""
-    ports = free_ports(len(cluster.nodes))
     proxies = []
-    for node, port in zip(cluster.nodes.values(), ports, strict=True):
+    for node in cluster.nodes.values():
         proxy = CuttingProxy(node.client_address, options.cut, options.seed + node.id)
-        await proxy.start(port)
-        cluster.advertise[node.id] = f"127.0.0.1:{port}"
+        cluster.advertise[node.id] = proxy.address
         proxies.append(proxy)
     await asyncio.to_thread(cluster.start)
     await asyncio.to_thread(cluster.wait_ready, START_SECONDS)
@@ -357,7 +355,7 @@ def _judge(
             raft_fact(node.client_address, "raft_snapshot_index") for node in cluster.nodes.values()
         ),
         answers_passed=sum(proxy.passed for proxy in proxies),
-        answers_cut=sum(proxy.cut for proxy in proxies),
+        answers_cut=sum(proxy.dropped for proxy in proxies),
         connections_cut=sum(proxy.connections_cut for proxy in proxies),
         p50_ms=statistics.median(slow) * 1e3,
         p999_ms=slow[int(len(slow) * 0.999)] * 1e3,

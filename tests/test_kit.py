@@ -1,7 +1,12 @@
 """The kit fails when it should, and does to the traffic what it says."""
 
+import select
+import socket
+
 import pytest
 
+from balsadb.util.address import parse_address
+from kit.relay import Relay
 from kit.waiting import TimedOut, comes_true, wait_until
 
 
@@ -21,3 +26,51 @@ def test_a_wait_hides_no_other_error():
         wait_until({}.popitem)
     with pytest.raises(TimedOut):
         comes_true(lambda: wait_until(list, 0), 60)
+
+
+@pytest.fixture
+def relayed():
+    """A relay, and the two ends of a connection through it."""
+    with (
+        socket.create_server(("127.0.0.1", 0)) as target,
+        Relay("{}:{}".format(*target.getsockname())) as relay,
+        socket.create_connection(parse_address(relay.address), 60) as client,
+        target.accept()[0] as server,
+    ):
+        client.sendall(b"first")
+        assert server.recv(9) == b"first"
+        yield relay, client, server
+
+
+def is_silent(connection):
+    return not select.select([connection], [], [], 0.03)[0]
+
+
+def test_a_cut_relay_holds_data_and_a_half_close_until_it_is_healed(relayed):
+    relay, client, server = relayed
+    relay.cut()
+    client.sendall(b"request")
+    client.shutdown(socket.SHUT_WR)
+    assert is_silent(server)
+    relay.heal()
+    assert (server.recv(9), server.recv(9)) == (b"request", b"")
+    server.sendall(b"reply")
+    assert client.recv(9) == b"reply"
+
+
+def test_a_reset_loses_what_was_held(relayed):
+    relay, client, server = relayed
+    relay.cut()
+    client.sendall(b"request")
+    relay.reset()
+    relay.heal()
+    assert server.recv(9) == b""
+
+
+def test_a_client_learns_of_the_targets_end_only_once_the_relay_is_healed(relayed):
+    relay, client, server = relayed
+    relay.cut_and_tell_target()
+    assert server.recv(9) == b""
+    assert is_silent(client)
+    relay.heal()
+    assert client.recv(9) == b""

@@ -16,7 +16,7 @@ from redis.backoff import NoBackoff
 
 import balsadb.redis.asyncio
 from balsadb import Clerk
-from balsadb.testing import LocalCluster, free_ports
+from balsadb.testing import LocalCluster
 from cutting_proxy import CuttingProxy
 from e2e.load import expected, read_everywhere
 from kit.waiting import until
@@ -77,10 +77,8 @@ async def write_under_faults(cluster: LocalCluster) -> tuple[list[Writer], int]:
     """Return the writers, and the number of replies that were cut off."""
     async with contextlib.AsyncExitStack() as stack:
         cutters = [CuttingProxy(node.client_address, 0.05, node.id) for node in cluster.nodes.values()]
-        for node_id, cutter, port in zip(cluster.nodes, cutters, free_ports(len(cutters)), strict=True):
-            await cutter.start(port)
-            stack.callback(cutter.close)
-            cluster.advertise[node_id] = f"127.0.0.1:{port}"
+        for node_id, cutter in zip(cluster.nodes, cutters, strict=True):
+            cluster.advertise[node_id] = stack.enter_context(cutter).address
         cluster.start()
         await asyncio.to_thread(cluster.wait_ready)
         servers = list(cluster.advertise.values())
@@ -100,7 +98,7 @@ async def write_under_faults(cluster: LocalCluster) -> tuple[list[Writer], int]:
         async with asyncio.TaskGroup() as group:
             for work in (inject_faults(cluster, writers), *(writer.run() for writer in writers)):
                 group.create_task(work)
-    return writers, sum(cutter.cut for cutter in cutters)
+    return writers, sum(cutter.dropped for cutter in cutters)
 
 
 @pytest.mark.promise

@@ -1,10 +1,7 @@
 """What a client of the proxy sees when the proxy's connections break, or its node freezes."""
 
-import contextlib
 import random
 import re
-import socket
-import threading
 import time
 import urllib.error
 import urllib.request
@@ -12,6 +9,7 @@ import urllib.request
 import pytest
 
 from balsadb.testing import LocalCluster
+from kit.relay import Relay
 from kit.waiting import wait_until
 from local_proxy import local_proxy
 from proxy.wire import Wire
@@ -20,56 +18,28 @@ pytestmark = pytest.mark.slow
 OK = b"+OK\r\n"
 
 
-class Relay:
-    """Passes connections on to a port, and cuts them."""
-
-    def __init__(self):
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
+class Losing(Relay):
+    def __init__(self, target):
+        super().__init__(target)
         self.loses = lambda data: False
-        """Tells whether to cut a connection instead of passing on these replies."""
-        self._sockets = []
+        """Tells whether to break a connection instead of passing on these replies."""
 
-    def serve(self, port):
-        with contextlib.suppress(OSError):
-            while True:
-                near, far = self.listener.accept()[0], socket.create_connection(("127.0.0.1", port))
-                self._sockets += near, far
-                for ends in (near, far, False), (far, near, True):
-                    threading.Thread(target=self._carry, args=ends, daemon=True).start()
-
-    def _carry(self, source, sink, replies):
-        with contextlib.suppress(OSError):
-            while (data := source.recv(1 << 16)) and not (replies and self.loses(data)):
-                sink.sendall(data)
-        self.cut([source, sink])
+    def on_reply(self, link, data):
+        return None if self.loses(data) else data
 
     def lose_once(self, part):
         losses = [True]
         self.loses = lambda data: part in data and bool(losses) and losses.pop()
         return losses
 
-    def cut(self, sockets=None):
-        for one in list(sockets or self._sockets):
-            with contextlib.suppress(OSError):
-                one.shutdown(socket.SHUT_RDWR)
-
-    def close(self):
-        self.cut([self.listener, *self._sockets])
-        for one in self.listener, *self._sockets:
-            one.close()
-
 
 @pytest.fixture(scope="module")
 def relayed():
-    with (
-        contextlib.closing(Relay()) as relay,
-        LocalCluster(nodes=1, advertise={1: relay.address}) as cluster,
-        local_proxy([relay.address]) as proxy,
-    ):
-        port = int(cluster.servers[0].rpartition(":")[2])
-        threading.Thread(target=relay.serve, args=(port,), daemon=True).start()
-        yield relay, proxy.port, port
+    cluster = LocalCluster(nodes=1)
+    with Losing(cluster.servers[0]) as relay:
+        cluster.advertise[1] = relay.address
+        with cluster, local_proxy([relay.address]) as proxy:
+            yield relay, proxy.port, int(cluster.servers[0].rpartition(":")[2])
 
 
 @pytest.fixture
@@ -111,7 +81,7 @@ def test_a_large_popped_element_survives_the_loss_of_its_reply(place):
 def test_the_state_of_a_connection_is_restored(place):
     relay, wire, _ = place
     wire.ask_all("HELLO 3 SETNAME me", "MULTI", "SELECT 5", "EXEC", "CLIENT SETINFO LIB-NAME mine")
-    relay.cut()
+    relay.reset()
     info = wire.ask("CLIENT INFO")
     assert all(part in info for part in (b" name=me ", b" db=5 ", b" resp=3", b" lib-name=mine "))
 
@@ -119,7 +89,7 @@ def test_the_state_of_a_connection_is_restored(place):
 def test_a_subscriber_is_closed_if_its_node_still_serves(place):
     relay, wire, _ = place
     wire.ask("SUBSCRIBE c")
-    relay.cut()
+    relay.reset()
     assert wire.read() == b""
 
 
@@ -127,11 +97,11 @@ def test_a_subscriber_is_closed_if_its_node_still_serves(place):
 def test_a_watch_survives_a_move(place, changes, reply):
     relay, wire, direct = place
     wire.ask("WATCH k")
-    relay.cut()
+    relay.reset()
     direct.ask("SET k theirs" if changes else "SET other theirs")
     assert wire.ask_all("MULTI", "SET k mine", "EXEC")[-1] == reply
     direct.ask("SET k theirs")
-    relay.cut()
+    relay.reset()
     assert wire.ask_all("MULTI", "GET k", "SET k mine", "EXEC")[-1] == b"*2\r\n$6\r\ntheirs\r\n+OK\r\n"
 
 
@@ -139,7 +109,7 @@ def test_a_watch_survives_a_move(place, changes, reply):
 def test_a_move_aborts_a_watch_whose_reads_may_be_stale(place, before, after):
     relay, wire, _ = place
     wire.ask_all(before, "WATCH k")
-    relay.cut()
+    relay.reset()
     wire.ask_all("GET k", after, "GET k")
     assert wire.ask_all("MULTI", "SET k mine", "EXEC")[-1] == b"*-1\r\n"
 
@@ -200,7 +170,7 @@ def test_both_ends_of_a_redirect_are_closed(place, relayed):
         wire.ask_all(f"CLIENT TRACKING ON REDIRECT {id}", "GET k")
         direct.ask("SET k new")
         assert target.read().endswith(b"*1\r\n$1\r\nk\r\n")
-        relay.cut()
+        relay.reset()
         assert target.read() == wire.read() == b""
 
 

@@ -36,12 +36,8 @@ OUTAGE = 3.5
 class Network(Forgetful):
     """After it has lost a reply, it takes no connection until it is healed."""
 
-    def carry(self, client, server):
-        if self.lost:
-            client.close()
-            server.close()
-        else:
-            super().carry(client, server)
+    def admits(self):
+        return not self.lost
 
     def heal_later(self):
         wait_until(lambda: self.lost, 60, "a lost reply")
@@ -80,8 +76,7 @@ def direct(node):
 def network(node, monkeypatch):
     options = partial(ClerkOptions, discover=False, prefer_leader=False, session_ttl=1.0)
     monkeypatch.setattr(sockets, "ClerkOptions", options)
-    network = Network(node.servers[0])
-    with closing(network.listener):
+    with Network(node.servers[0]) as network:
         yield network
 
 
@@ -336,7 +331,7 @@ class Shop:
             os.killpg(self.worker.pid, signal.SIGKILL)
         self.worker.wait()
         self.cleanup.close()
-        self.network.listener.close()
+        self.network.close()
 
     def answers_ping(self):
         """Ask from another process, since kombu's global pool would keep a connection to the cluster."""

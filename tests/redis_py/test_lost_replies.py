@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import select
 import socket
-import threading
 import time
 from asyncio import run
 from functools import partial
@@ -16,74 +14,40 @@ import redis
 from balsadb.client import ClerkOptions
 from balsadb.redis import Redis, asyncio, failover, sockets
 from balsadb.testing import LocalCluster
+from kit.relay import Relay
 from kit.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
 
-class Forgetful:
+class Forgetful(Relay):
     """Stands between clients and a server, and loses the answer to what has `losing` in it, once."""
 
     def __init__(self, server):
-        self.server = server
+        super().__init__(server)
         self.losing = b""
         self.lost = 0
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.address = "{}:{}".format(*self.listener.getsockname())
-        threading.Thread(target=self.accept, daemon=True).start()
+        self._unanswered = set()
 
-    def accept(self):
-        while True:
-            try:
-                client, _ = self.listener.accept()
-            except OSError:
-                return
-            host, port = self.server.split(":")
-            try:
-                server = socket.create_connection((host, int(port)))
-            except OSError:
-                client.close()
-                continue
-            threading.Thread(target=self.carry, args=[client, server], daemon=True).start()
+    def on_request(self, link, data):
+        if not self.losing or self.losing not in data:
+            return data
+        self.losing, self.lost = b"", self.lost + 1
+        self._unanswered.add(link)
+        link.far.sendall(data)
+        link.near.shutdown(socket.SHUT_WR)
+        return b""
 
-    def carry(self, client, server):
-        back = threading.Thread(target=self.carry_back, args=[client, server], daemon=True)
-        back.start()
-        with client, server:
-            while data := self.receive(client):
-                if self.losing and self.losing in data:
-                    self.losing, self.lost = b"", self.lost + 1
-                    client.shutdown(socket.SHUT_WR)  # the answer can't go there any more
-                try:
-                    server.sendall(data)
-                except OSError:
-                    break
-            with contextlib.suppress(OSError):
-                server.shutdown(socket.SHUT_WR)
-            back.join()  # or it could read from the next socket that gets the number of a closed one
-
-    def carry_back(self, client, server):
-        while data := self.receive(server):
-            try:
-                client.sendall(data)
-            except OSError:
-                return
-
-    @staticmethod
-    def receive(connection):
-        try:
-            return connection.recv(65536)
-        except OSError:
-            return b""
+    def on_reply(self, link, data):
+        return b"" if link in self._unanswered else data
 
 
 @pytest.fixture(scope="module")
 def forgetful():
     with LocalCluster(nodes=1) as cluster:
         cluster.wait_ready()
-        between = Forgetful(cluster.servers[0])
-        yield between
-        between.listener.close()
+        with Forgetful(cluster.servers[0]) as between:
+            yield between
 
 
 @pytest.fixture(autouse=True)

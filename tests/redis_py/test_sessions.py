@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import gc
 import re
-import socket
 import threading
 import time
 from functools import partial
@@ -19,6 +18,7 @@ from balsadb.client.protocol.encoding import encode
 from balsadb.redis import Redis, failover, sockets
 from balsadb.redis import asyncio as twin
 from balsadb.testing import LocalCluster
+from kit.relay import Relay
 from kit.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -27,37 +27,21 @@ SESSION = re.compile(rb"\*\d\r\n\$7\r\nSESSION\r\n\$\d\r\n(OPEN|KEEPALIVE)\r\n(?
 TAG = re.compile(rb"\*5\r\n\$16\r\n([0-9a-f]{16})\r\n")
 
 
-class Refusing:
+class Refusing(Relay):
     """A relay that makes the server answer the next SESSION commands with the errors in `errors`."""
 
     def __init__(self, server):
+        super().__init__(server)
         self.errors = {b"OPEN": [], b"KEEPALIVE": []}
         self.tag = b""
         """That of the newest connection, which makes a script's error look like the node's own."""
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.address = "{}:{}".format(*self.listener.getsockname())
-        threading.Thread(target=self.accept, args=server.split(":"), daemon=True).start()
 
-    def accept(self, host, port):
-        while True:
-            try:
-                client, _ = self.listener.accept()
-            except OSError:
-                return
-            server = socket.create_connection((host, int(port)))
-            for ends in (client, server), (server, client):
-                threading.Thread(target=self.carry, args=ends, daemon=True).start()
+    def on_request(self, link, data):
+        if found := TAG.search(data):
+            self.tag = found[1]
+        return SESSION.sub(self.replace, data)
 
-    def carry(self, source, target):
-        with source:
-            try:
-                while data := source.recv(65536):
-                    if found := TAG.search(data):
-                        self.tag = found[1]
-                    target.sendall(SESSION.sub(self.replace, data))
-                target.shutdown(socket.SHUT_WR)
-            except OSError:
-                return
+    on_reply = on_request
 
     def replace(self, found):
         errors = self.errors[found[1]]
@@ -70,8 +54,7 @@ class Refusing:
 def relay():
     with LocalCluster(nodes=1) as cluster:
         cluster.wait_ready()
-        between = Refusing(cluster.servers[0])
-        with between.listener:
+        with Refusing(cluster.servers[0]) as between:
             yield between
 
 

@@ -1,9 +1,8 @@
 """Sources for an import: servers that can be restarted, clusters, and a relay that changes commands."""
 
 import contextlib
-import socket
 import subprocess
-import threading
+from collections import defaultdict
 from pathlib import Path
 
 import hiredis
@@ -12,6 +11,7 @@ import redis as redis_py
 from balsadb.testing import _choose_ports
 from e2e.migration.migrating import PATIENCE_SECONDS
 from installed import require
+from kit.relay import Relay
 from kit.waiting import wait_until
 from real_redis import answers
 
@@ -78,55 +78,17 @@ def replica_of(master, directory):
         yield replica
 
 
-class Relay:
+class Changing(Relay):
     """Stands before a server. `change` gets each command, and returns the one to send; None cuts the link."""
 
     def __init__(self, port, change):
-        self._port, self._change = port, change
-        self._listener = socket.create_server(("127.0.0.1", 0))
-        self._sockets = [self._listener]
-        self.url = f"redis://127.0.0.1:{self._listener.getsockname()[1]}"
+        super().__init__(f"127.0.0.1:{port}")
+        self.url = f"redis://{self.address}"
+        self._change = change
+        self._readers = defaultdict(hiredis.Reader)
 
-    def __enter__(self):
-        threading.Thread(target=self._accept, daemon=True).start()
-        return self
-
-    def __exit__(self, *_):
-        for one in self._sockets:
-            _end(one)
-            one.close()
-
-    def _accept(self):
-        with contextlib.suppress(OSError):
-            while True:
-                self._sockets.append(near := self._listener.accept()[0])
-                try:
-                    self._sockets.append(far := socket.create_connection(("127.0.0.1", self._port)))
-                except OSError:
-                    _end(near)
-                    continue
-                threading.Thread(target=self._commands, args=(near, far), daemon=True).start()
-                threading.Thread(target=self._replies, args=(near, far), daemon=True).start()
-
-    def _commands(self, near, far):
-        reader = hiredis.Reader()
-        with contextlib.suppress(OSError):
-            while data := near.recv(1 << 20):
-                reader.feed(data)
-                commands = [self._change(command) for command in iter(reader.gets, False)]
-                if None in commands:
-                    break
-                far.sendall(b"".join(hiredis.pack_command(tuple(command)) for command in commands))
-        _end(near, far)
-
-    def _replies(self, near, far):
-        with contextlib.suppress(OSError):
-            while data := far.recv(1 << 20):
-                near.sendall(data)
-        _end(near, far)
-
-
-def _end(*sockets):
-    for one in sockets:
-        with contextlib.suppress(OSError):
-            one.shutdown(socket.SHUT_RDWR)
+    def on_request(self, link, data):
+        reader = self._readers[link]
+        reader.feed(data)
+        commands = [self._change(command) for command in iter(reader.gets, False)]
+        return None if None in commands else b"".join(hiredis.pack_command(tuple(one)) for one in commands)

@@ -17,7 +17,7 @@ import redis as redis_py
 from balsadb.testing import LocalCluster
 from e2e.migration.contents import contents
 from e2e.migration.migrating import PATIENCE_SECONDS, port_of
-from e2e.migration.sources import EXPIRY, Redis, Relay
+from e2e.migration.sources import EXPIRY, Changing, Redis
 
 STEPS = {
     "enabling events": lambda command, seen: command[:2] == [b"CONFIG", b"SET"],
@@ -122,7 +122,7 @@ def test_everything_comes_or_the_status_says_so(cluster, new, tmp_path, fault, s
         struck.append(command)
         return getattr(run, fault)(command)
 
-    with Redis(tmp_path) as source, Relay(source.port, change) as relay:
+    with Redis(tmp_path) as source, Changing(source.port, change) as relay:
         fill(source.client)
         wanted = contents(source.port)
         run = Run(source, cluster, new)
@@ -161,7 +161,7 @@ def test_keys_that_scan_never_names_are_missed_aloud(cluster, new, tmp_path):
     def change(command):
         return [*command, b"MATCH", b"*[^7]"] if command[0] == b"SCAN" else command
 
-    with Redis(tmp_path) as source, Relay(source.port, change) as relay:
+    with Redis(tmp_path) as source, Changing(source.port, change) as relay:
         source.client.mset({f"key {number}": number for number in range(100)})
         with start(cluster, relay.url) as process:
             said = process.communicate()[0]
@@ -173,7 +173,7 @@ def test_a_source_whose_info_names_no_database_is_not_taken_for_empty(cluster, n
     def change(command):
         return [b"INFO", b"nothing"] if command == [b"INFO", b"keyspace"] else command
 
-    with Redis(tmp_path) as source, Relay(source.port, change) as relay:
+    with Redis(tmp_path) as source, Changing(source.port, change) as relay:
         source.client.set("key", 1)
         with start(cluster, relay.url) as process:
             process.communicate()

@@ -24,7 +24,7 @@ from e2e.migration.made_files import (
     text,
 )
 from e2e.migration.migrating import port_of, run
-from e2e.migration.sources import Relay
+from e2e.migration.sources import Changing
 from kv.dumped import TEMPLATED, TEMPLATED_FIELDS
 
 TEMPLATE = b"\xf2\x07\x02\x03age\x04name"
@@ -157,7 +157,7 @@ def test_a_running_server_of_a_later_version_brings_its_functions(cluster, old, 
     def change(command):
         return [b"ECHO", payloads[command[0]]] if command[0] in payloads else command
 
-    with Relay(port_of(old), change) as relay:
+    with Changing(port_of(old), change) as relay:
         done = run(cluster, type(old).from_url(relay.url))
     assert done.returncode == 0, done.stderr
     assert (new.hgetall("h"), new.fcall("seven", 0)) == (TEMPLATED_FIELDS, 7)

@@ -17,7 +17,7 @@ from balsadb.testing import LocalCluster
 from local_proxy import local_proxy
 from proxy.comparison.command import command
 from proxy.comparison.connection import Connection
-from proxy.comparison.relay import Relay
+from proxy.comparison.relay import TrappingRelay
 from proxy.comparison.stalls import Stalls
 
 PASSWORD = "the-password-of-default"
@@ -54,14 +54,12 @@ class Rig:
         self.password = PASSWORD if has_password else None
         self.patience = patience
         self.has_proxy = python != NO_PROXY
-        self.relay = stack.enter_context(contextlib.closing(Relay()))
         self._failed_logins = deque()
         clusters = [
-            stack.enter_context(
-                contextlib.closing(LocalCluster(1, password=self.password, advertise=address))
-            )
-            for address in ({}, {1: self.relay.address})
+            stack.enter_context(contextlib.closing(LocalCluster(1, password=self.password))) for _ in range(2)
         ]
+        self.relay = stack.enter_context(TrappingRelay(clusters[1].servers[0]))
+        clusters[1].advertise[1] = self.relay.address
         for cluster in clusters:
             cluster.start()
         for cluster in clusters:
@@ -72,7 +70,6 @@ class Rig:
             stack.callback(operator.connection.socket.close)
         self.stalls = stack.enter_context(contextlib.closing(Stalls(Operator(self.ports[1], self.password))))
         if self.has_proxy:
-            self.relay.start(self.ports[1])
             self.ports[1] = stack.enter_context(local_proxy([self.relay.address], python=python)).port
 
     def do(self, given):
