@@ -1,13 +1,16 @@
 """The kit fails when it should, and does to the traffic what it says."""
 
 import select
+import signal
 import socket
+import sys
 
 import pytest
 
 from balsadb.util.address import parse_address
 from kit.relay import Relay
 from kit.waiting import TimedOut, comes_true, wait_until
+from kit.workers import Worker, noted_runs
 
 
 def test_a_wait_returns_the_first_true_result():
@@ -74,3 +77,19 @@ def test_a_client_learns_of_the_targets_end_only_once_the_relay_is_healed(relaye
     assert is_silent(client)
     relay.heal()
     assert client.recv(9) == b""
+
+
+@pytest.mark.slow
+def test_a_worker_that_has_exited_is_revived_and_ends_with_its_block(tmp_path):
+    program = """
+from kit.workers import note_run, noted_runs
+note_run("runs", "started")
+if len(noted_runs("runs")) == 1:
+    raise SystemExit("last words")
+input()
+"""
+    with Worker([sys.executable, "-c", program], tmp_path / "log", cwd=tmp_path) as worker:
+        assert wait_until(worker.revive) == "last words"
+        wait_until(lambda: noted_runs(tmp_path / "runs") == ["started"] * 2)
+        assert (worker.revive(), worker.restarts) == (None, 1)
+    assert worker.status == -signal.SIGKILL

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -9,6 +10,7 @@ from pathlib import Path
 
 import rq
 
+from kit.workers import Worker
 from outages.cells import BEGINNINGS, Cell
 from outages.columns import COLUMNS, REDIS_COLUMNS
 from outages.forms import FAILOVER_LENGTHS, Form
@@ -17,7 +19,6 @@ from outages.programs import Target, rq_workers
 from outages.rows import Route
 from outages.servers import HANG_SECONDS, Cluster, RealRedis
 from outages.user import User
-from outages.workers import Worker
 
 SETTLE_SECONDS = 1.0
 """For a worker to become idle after its last task, or for a duplicate to run."""
@@ -46,9 +47,8 @@ class Deployment:
             if route.has_worker_proxy:
                 target = target._replace(url=self._servers.start_for_workers(route.database))
             for number, words in enumerate(route.workers(target)):
-                worker = Worker(words, directory / f"worker-{route.database}-{number}.log")
-                stack.callback(worker.kill)
-                self._workers[worker] = route
+                log = directory / f"worker-{route.database}-{number}.log"
+                self._workers[stack.enter_context(Worker([sys.executable, "-m", *words], log))] = route
 
     def run(self, column: str) -> Iterator[list[Cell]]:
         """Go through each outage of a column, and yield its cells."""
@@ -126,10 +126,10 @@ class Deployment:
         end = time.monotonic() + seconds
         while True:
             for worker, route in self._workers.items():
-                if output := worker.revive():
+                if (output := worker.revive()) is not None:
                     for user in users:
                         if user.row.route == route:
-                            user.history.exits.append(output)
+                            user.history.exits.append(f"{worker.log.name}: {output}")
             pending = list(filter(is_pending, users))
             if not pending or time.monotonic() > end:
                 return pending

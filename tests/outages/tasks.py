@@ -5,18 +5,20 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
+from kit.workers import note_run, noted_runs
+
 STEPS = ("first", "second")
 
 
 def first(path: str) -> None:
     """Leave a mark, and keep running for as long as the task is held."""
-    _mark(path, "first")
+    note_run(f"{path}.first")
     while hold(path).exists():
         time.sleep(0.02)
 
 
 def second(path: str) -> None:
-    _mark(path, "second")
+    note_run(f"{path}.second")
 
 
 def hold(path: str) -> Path:
@@ -25,10 +27,4 @@ def hold(path: str) -> Path:
 
 
 def runs(path: str, step: str) -> int:
-    marks = Path(f"{path}.{step}")
-    return marks.stat().st_size if marks.exists() else 0
-
-
-def _mark(path: str, step: str) -> None:
-    with open(f"{path}.{step}", "ab") as marks:
-        marks.write(b"x")
+    return len(noted_runs(f"{path}.{step}"))

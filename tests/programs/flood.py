@@ -69,13 +69,7 @@ def main() -> None:
         command = [*python, "-m", "balsadb", "serve"]
         cluster = stack.enter_context(LocalCluster(3, directory=folder, settings=limits, command=command))
         url = f"redis://{cluster.servers[0]}"
-        path = os.pathsep.join(filter(None, [str(FOLDER.parent), os.environ.get("PYTHONPATH")]))
-        environment = {
-            "REDIS_URL": f"{url}/0",
-            "PYTHONPATH": path,
-            "STOP": str(folder / "stop"),
-            "INTERVAL": "0.02",
-        }
+        environment = {"REDIS_URL": f"{url}/0", "STOP": str(folder / "stop"), "INTERVAL": "0.02"}
         celery = Program("Celery", "direct", environment, folder)
         stack.callback(celery.end)
         wait_until(celery.runs, 120)

@@ -34,6 +34,7 @@ from balsadb.testing import LocalCluster
 FOLDER = Path(__file__).parent
 sys.path.append(str(FOLDER.parent))
 from kit.waiting import wait_until  # noqa: E402
+from kit.workers import Worker  # noqa: E402
 from programs.sentinels import Sentinels  # noqa: E402
 
 PROGRAMS = sorted(path.stem for path in (FOLDER / "killed").glob("*.py") if path.stem != "connection")
@@ -78,25 +79,18 @@ class Program:
     ) -> None:
         self.name, self.file, self.log = name, folder / f"{name}.ran", folder / f"{name}.log"
         self.file.write_text("")
-        self._environment = {**os.environ, **environment, "RAN": str(self.file)}
-        self._work = worker and ["-m", *worker]
-        self._worker = self._start()
-        self.restarts = 0
-        self._sender = self._run([__file__, "--send", name], stdout=subprocess.PIPE)
-
-    def _run(self, words: list[str], **options) -> subprocess.Popen[bytes]:
-        with open(self.log, "ab") as log:
-            options.setdefault("stdout", log)
-            return subprocess.Popen([sys.executable, *words], env=self._environment, stderr=log, **options)
-
-    def _start(self) -> subprocess.Popen[bytes] | None:
-        return None if self._work is None else self._run(self._work, start_new_session=True)
+        variables = {**environment, "RAN": str(self.file)}
+        self._worker = worker and Worker([sys.executable, "-m", *worker], self.log, variables)
+        command = [sys.executable, __file__, "--send", name]
+        with self.log.open("ab") as log:
+            self._sender = subprocess.Popen(
+                command, env=os.environ | variables, stdout=subprocess.PIPE, stderr=log
+            )
 
     def supervise(self) -> None:
         """Start the worker again if it has ended."""
-        if self._worker is not None and self._worker.poll() is not None:
-            self._worker = self._start()
-            self.restarts += 1
+        if self._worker is not None:
+            self._worker.revive()
 
     @property
     def works(self) -> bool:
@@ -116,7 +110,8 @@ class Program:
         doubled = sum(times - 1 for times in ran.values())
         errors = found["errors"]
         common = max(errors, key=errors.get, default="")
-        cells = self.name, len(found["sent"]), len(lost), doubled, sum(errors.values()), self.restarts
+        restarts = self._worker.restarts if self._worker else 0
+        cells = self.name, len(found["sent"]), len(lost), doubled, sum(errors.values()), restarts
         print("|", *(f"{cell} |" for cell in cells), f"{found['longest']:.1f} s | {common} |", flush=True)
 
     def end(self) -> None:
@@ -124,9 +119,7 @@ class Program:
         self._sender.kill()
         self._sender.wait()
         if self._worker is not None:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(self._worker.pid, signal.SIGKILL)
-            self._worker.wait()
+            self._worker.kill()
 
 
 def kill_leaders(cluster: LocalCluster | Sentinels, programs: list[Program], seconds: float) -> int:

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import argparse
 import json
-import multiprocessing
 import os
 import random
+import signal
 import sys
 import tempfile
 import time
@@ -28,6 +28,7 @@ from balsadb.testing import LocalCluster
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from kit.waiting import comes_true
+from kit.workers import ForkedWorker, note_run
 
 WORKERS = 3
 LIFE_SECONDS_MAX = 0.15
@@ -46,16 +47,12 @@ app.conf.broker_transport_options = {"visibility_timeout": VISIBILITY_SECONDS, "
 @app.task(name="note")
 def note(path: str) -> None:
     """Append the task's number, its worker and whether it was redelivered to a file."""
-    number = int(note.request.id)
-    with open(path, "ab", buffering=0) as file:
-        file.write(b"%d %d %d\n" % (number, os.getpid(), bool(note.request.delivery_info.get("redelivered"))))
+    is_again = bool(note.request.delivery_info.get("redelivered"))
+    note_run(path, note.request.id, os.getpid(), int(is_again))
 
 
-def work(log: Path) -> None:
+def work() -> None:
     """Be a worker."""
-    with log.open("ab") as file:
-        os.dup2(file.fileno(), 1)
-        os.dup2(file.fileno(), 2)
     quiet = ["--without-mingle", "--without-gossip", "--without-heartbeat", "--loglevel", "warning"]
     app.worker_main(["--quiet", "worker", "--pool", "solo", "--hostname", f"{os.getpid()}@test", *quiet])
 
@@ -70,7 +67,7 @@ class Run:
         self._template = self._make_template()
         self._read_bytes = 0
         self._working: set[int] = set()
-        self._workers: list[multiprocessing.process.BaseProcess] = []
+        self._workers: list[ForkedWorker] = []
         self.sent = self.redelivered = self.exits = 0
         self.runs: Counter[int] = Counter()
 
@@ -92,7 +89,9 @@ class Run:
         """Start the missing workers, and kill the oldest some time after its first task."""
         self._start(WORKERS)
         victim = self._workers[0]
-        self._wait(lambda: victim.pid in self._working or not victim.is_alive() or not self._count("celery"))
+        self._wait(
+            lambda: victim.pid in self._working or victim.status is not None or not self._count("celery")
+        )
         time.sleep(random.uniform(0, LIFE_SECONDS_MAX))
         self._end(victim)
 
@@ -102,7 +101,7 @@ class Run:
             self.end_all()
             time.sleep(VISIBILITY_SECONDS)
             self._start(1)
-            self._wait(lambda: not self._count("celery", "unacked") or not self._workers[0].is_alive())
+            self._wait(lambda: not self._count("celery", "unacked") or self._workers[0].status is not None)
         self._read()
 
     def end_all(self) -> None:
@@ -112,14 +111,11 @@ class Run:
 
     def _start(self, workers: int) -> None:
         while len(self._workers) < workers:
-            worker = multiprocessing.get_context("fork").Process(target=work, args=(self._folder / "log",))
-            worker.start()
-            self._workers.append(worker)
+            self._workers.append(ForkedWorker(work, self._folder / "log"))
 
-    def _end(self, worker: multiprocessing.process.BaseProcess) -> None:
-        self.exits += not worker.is_alive()
+    def _end(self, worker: ForkedWorker) -> None:
+        self.exits += worker.status is not None
         worker.kill()
-        worker.join()
         self._workers.remove(worker)
 
     def _count(self, *keys: str) -> int:
@@ -147,6 +143,7 @@ def main() -> None:
     parser.add_argument("--kills", type=int, default=200, help="workers to kill [%(default)s]")
     parser.add_argument("--scheme", choices=["balsadb", "redis"], default="balsadb", help="of the broker")
     options = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the workers end too
     when_full = options.kills // 4
     with LocalCluster(3) as cluster, tempfile.TemporaryDirectory() as folder:
         servers = ",".join(cluster.servers)

@@ -1,16 +1,15 @@
-"""What the programs here share: where the server is, worker processes, and patience."""
+"""What the programs here share: where the server is, and worker processes."""
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
-import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlsplit
+
+from kit.workers import Worker
 
 URL = os.environ.get("REDIS_URL", "redis://127.0.0.1:7001")
 """Of the server, perhaps with a database."""
@@ -27,16 +26,9 @@ CACHE_URL = URL if DATABASE else f"{URL}/1"
 """With a database other than 0, as Django's manual has it."""
 
 
-@contextlib.contextmanager
-def running(*module: str) -> Iterator[subprocess.Popen[bytes]]:
-    """Run `python -m` with these words meanwhile, in a session of its own: its children end with it."""
-    worker = subprocess.Popen([sys.executable, "-m", *module], start_new_session=True)
-    try:
-        yield worker
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(worker.pid, signal.SIGKILL)
-        worker.wait()
+def running(*module: str) -> Worker:
+    """Start `python -m` with these words. It ends with a `with` block, and so do its children."""
+    return Worker([sys.executable, "-m", *module])
 
 
 def run_node(script: str, *packages: str) -> None:

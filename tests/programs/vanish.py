@@ -37,6 +37,7 @@ import balsadb.redis
 FOLDER = Path(__file__).resolve().parent
 sys.path.append(str(FOLDER.parent))
 from kit.waiting import comes_true, wait_until  # noqa: E402
+from kit.workers import Worker, noted_runs  # noqa: E402
 from local_proxy import LocalProxy, local_proxy  # noqa: E402
 from programs.network import NetworkCluster, connections, losing, network  # noqa: E402
 
@@ -55,36 +56,28 @@ class Program:
 
     def __init__(self, name: str, way: str, environment: dict[str, str], folder: Path) -> None:
         self.title, stem = f"{name}, {way}", f"{name}-{way.replace(' ', '-')}"
-        self._sent, self._ran, self._log = (folder / f"{stem}.{end}" for end in ("sent", "ran", "log"))
-        self._sent.write_text("")
-        self._ran.write_text("")
-        self._environment = {**os.environ, **environment, "SENT": str(self._sent), "RAN": str(self._ran)}
-        self._command = [sys.executable, "-m", "programs.vanished.tasks", name.lower()]
+        self._sent, self._ran, log = (folder / f"{stem}.{end}" for end in ("sent", "ran", "log"))
+        variables = {**environment, "SENT": str(self._sent), "RAN": str(self._ran)}
+        command = [sys.executable, "-m", "programs.vanished.tasks", name.lower()]
         if name == "BullMQ":
-            self._command = ["node", str(FOLDER / "vanished" / "bullmq.js")]
-        self._processes = {role: self._start(role) for role in ["send", "work"][: 1 + (name != "redis-cli")]}
-        self.restarts = 0
-
-    def _start(self, role: str) -> subprocess.Popen[bytes]:
-        with open(self._log, "ab") as log:
-            command, environment = [*self._command, role], self._environment
-            return subprocess.Popen(command, env=environment, stdout=log, stderr=log, start_new_session=True)
+            command = ["node", str(FOLDER / "vanished" / "bullmq.js")]
+        roles = ["send"] if name == "redis-cli" else ["send", "work"]
+        self._processes = {role: Worker([*command, role], log, variables) for role in roles}
 
     def supervise(self) -> None:
         """Start the worker again if it has ended."""
-        if "work" in self._processes and self._processes["work"].poll() is not None:
-            self._processes["work"] = self._start("work")
-            self.restarts += 1
+        if "work" in self._processes:
+            self._processes["work"].revive()
 
     def calls(self) -> list[tuple[int, float, float, str]]:
         """Return the number, start, end and error of each call."""
-        rows = [[*line.split(" ", 3), ""] for line in self._sent.read_text().splitlines()]
+        rows = [[*line.split(" ", 3), ""] for line in noted_runs(self._sent)]
         return [(int(row[0]), float(row[1]), float(row[2]), row[3]) for row in rows]
 
     def runs(self) -> dict[int, list[float]]:
         """Return when each task has run."""
         found = defaultdict(list)
-        for line in self._ran.read_text().splitlines():
+        for line in noted_runs(self._ran):
             found[int(line.split()[0])].append(float(line.split()[1]))
         return found
 
@@ -96,7 +89,7 @@ class Program:
     @property
     def is_done(self) -> bool:
         """Tell whether the sender has stopped, and all its tasks have run."""
-        return self._processes["send"].poll() is not None and not self.lost()
+        return self._processes["send"].status is not None and not self.lost()
 
     def report(self, faults: list[tuple[float, str]], columns: list[str]) -> bool:
         """Print the program's row, and tell whether all went well. A call counts for the latest fault."""
@@ -107,7 +100,8 @@ class Program:
         for began, end in waits:
             if (fault := next((name for at, name in reversed(faults) if at <= end), None)) is not None:
                 longest[fault] = max(longest[fault], end - began)
-        errors = [error for *_, error in calls if error] + ["a worker exited"] * self.restarts
+        restarts = sum(process.restarts for process in self._processes.values())
+        errors = [error for *_, error in calls if error] + ["a worker exited"] * restarts
         counts = self.lost(), sum(len(times) - 1 for times in runs.values()), len(errors)
         cells = self.title, len(calls), *counts, *(f"{seconds:.1f}" for seconds in longest.values())
         print("|", *(f"{cell} |" for cell in cells), flush=True)
@@ -118,9 +112,7 @@ class Program:
     def end(self) -> None:
         """End both processes and their children."""
         for process in self._processes.values():
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
+            process.kill()
 
 
 @contextlib.contextmanager

@@ -14,6 +14,7 @@ from celery.concurrency.thread import TaskPool
 import balsadb.redis.celery  # noqa: F401
 from balsadb.client import ClerkOptions
 from balsadb.redis import sockets
+from kit.workers import note_run
 
 sockets.ClerkOptions = partial(ClerkOptions, discover=False, prefer_leader=False, session_ttl=1.0)
 DIRECTORY = Path(os.environ["TASKS_DIRECTORY"])
@@ -30,8 +31,7 @@ app.conf.task_acks_late = True
 
 @app.task(name="note")
 def note(name):
-    with (DIRECTORY / "runs").open("a") as runs:
-        runs.write(f"{name}\n")
+    note_run(DIRECTORY / "runs", name)
 
 
 @app.task(name="hold", bind=True)

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import os
-import signal
-import subprocess
 import sys
 import threading
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -25,12 +22,14 @@ from balsadb.redis import sockets
 from balsadb.testing import LocalCluster
 from installed import require_package
 from kit.waiting import wait_until
+from kit.workers import Worker, noted_runs
 from redis_py.test_lost_replies import Forgetful
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
 TIMEOUT = 2
 OUTAGE = 3.5
+CELERY = sys.executable, "-m", "celery", "-A", "outage_tasks"
 
 
 class Network(Forgetful):
@@ -317,29 +316,24 @@ class Shop:
 
     def __init__(self, node, directory, pool):
         self.directory = directory
-        self.network = Network(node.servers[0])
         self.cleanup = ExitStack()
+        self.network = self.cleanup.enter_context(Network(node.servers[0]))
         self.app = self.cleanup.enter_context(application(node.servers[0], 60))
-        (directory / "runs").touch()
         variables = {"TASKS_URL": f"balsadb://{self.network.address}", "TASKS_DIRECTORY": str(directory)}
-        command = f"-m celery -A outage_tasks worker -c 5 -P {pool} --without-mingle".split()
-        self.start = partial(subprocess.Popen, cwd=Path(__file__).parent, env=os.environ | variables)
-        self.worker = self.start([sys.executable, *command], process_group=0)
+        self.start = partial(Worker, variables=variables, cwd=Path(__file__).parent)
+        command = [*CELERY, "worker", "-c", "5", "-P", pool, "--without-mingle"]
+        self.worker = self.cleanup.enter_context(self.start(command))
 
     def close(self):
-        with suppress(ProcessLookupError):
-            os.killpg(self.worker.pid, signal.SIGKILL)
-        self.worker.wait()
         self.cleanup.close()
-        self.network.close()
 
     def answers_ping(self):
         """Ask from another process, since kombu's global pool would keep a connection to the cluster."""
-        command = ["-m", "celery", "-A", "outage_tasks", "inspect", "ping"]
-        return self.start([sys.executable, *command]).wait() == 0
+        with self.start([*CELERY, "inspect", "ping"]) as asking:
+            return asking.wait(300) == 0
 
     def runs(self, name):
-        return (self.directory / "runs").read_text().splitlines().count(name)
+        return noted_runs(self.directory / "runs").count(name)
 
     def begin(self, name, kind):
         """Start a task that has a successor of this kind, and return its result."""
@@ -362,7 +356,7 @@ class Shop:
 
     def drain(self, direct):
         wait_until(lambda: not direct.exists("celery", "unacked"), 60, "an empty queue")
-        assert self.worker.poll() is None
+        assert self.worker.status is None
 
 
 @pytest.fixture(scope="module", params=["threads", pytest.param("prefork", marks=pytest.mark.long)])
@@ -426,7 +420,7 @@ def test_a_worker_that_waits_for_its_cluster_can_be_stopped(tmp_path, node):
         with frozen(own):
             time.sleep(OUTAGE)
             shop.worker.terminate()
-            shop.worker.wait(60)
+            assert shop.worker.wait(60) is not None
 
 
 def test_a_green_worker_answers_remote_control_after_an_outage(tmp_path, node, monkeypatch):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import signal
 import subprocess
 import sys
 
@@ -11,6 +9,7 @@ import pytest
 
 from balsadb.redis import Redis
 from installed import require_package
+from kit.workers import Worker
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
@@ -35,14 +34,10 @@ def test_a_task_in_a_spawned_pool_can_send_a_task(url, tmp_path):
     (tmp_path / "jobs.py").write_text(JOBS)
     celery = [sys.executable, "-m", "celery", "-A", "shop"]
     words = ["worker", "--concurrency", "1", "--without-mingle"]
-    worker = subprocess.Popen([*celery, *words], cwd=tmp_path, start_new_session=True)
-    try:
+    with Worker([*celery, *words], cwd=tmp_path):
         subprocess.run([*celery, "call", "jobs.forward"], cwd=tmp_path, check=True)
         with Redis.from_url(url) as client:
             assert client.blpop(["forwarded"], 60) is not None
-    finally:
-        os.killpg(worker.pid, signal.SIGKILL)
-        worker.wait()
 
 
 def test_the_result_backend_needs_no_import(url):

@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
-import contextlib
 import multiprocessing
-import os
-import signal
 from collections.abc import Callable
+from functools import partial
 
 from fuzz.celery_setups.plan import Worker
 from fuzz.celery_setups.shop import Shop
 from kit.waiting import wait_until
+from kit.workers import ForkedWorker
 
-_FORKS = multiprocessing.get_context("forkserver")  # imports Celery once, and shares no connection
-_FORKS.set_forkserver_preload(["fuzz.celery_setups.shop", "celery.apps.worker", "celery.worker.consumer"])
+multiprocessing.set_forkserver_preload(
+    ["fuzz.celery_setups.shop", "celery.apps.worker", "celery.worker.consumer"]
+)
 
 
 class Crew:
     def __init__(self, shop: Shop, patience: float) -> None:
         self._shop = shop
         self._patience = patience
-        self._processes: dict[Worker, multiprocessing.process.BaseProcess] = {}
+        self._processes: dict[Worker, ForkedWorker] = {}
 
     def wait(self, is_so: Callable[[], object], what: str) -> None:
         """Wait for a condition. No worker may exit meanwhile."""
@@ -29,7 +29,7 @@ class Crew:
             if is_so():
                 return True
             for worker, process in self._processes.items():
-                assert process.is_alive(), f"{worker.name} has exited with {process.exitcode}"
+                assert process.status is None, f"{worker.name} has exited with {process.status}"
             return False
 
         wait_until(has_come, self._patience, what, every=0.05)
@@ -38,8 +38,10 @@ class Crew:
         """Start the workers that are not running, and wait until they consume."""
         for worker in self._shop.plan.workers:
             if worker not in self._processes:
-                self._processes[worker] = _FORKS.Process(target=self._shop.work, args=[worker])
-                self._processes[worker].start()
+                log = self._shop.folder / f"{worker.name}.log"
+                self._processes[worker] = ForkedWorker(
+                    partial(self._shop.work, worker), log, from_server=True
+                )
         signs = [self._shop.folder / f"ready-{process.pid}" for process in self._processes.values()]
         self.wait(lambda: all(sign.exists() for sign in signs), "the workers are ready")
 
@@ -49,15 +51,11 @@ class Crew:
         for process in stopping.values():
             process.terminate()
         for worker, process in stopping.items():
-            process.join(self._patience)
-            assert process.exitcode == 0, f"{worker.name} was told to stop; its status is {process.exitcode}"
+            status = process.wait(self._patience)
+            assert status == 0, f"{worker.name} was told to stop; its status is {status}"
             del self._processes[worker]
 
     def kill(self, *workers: Worker) -> None:
         """Kill workers with their children: by default, all."""
         for worker in workers or list(self._processes):
-            process = self._processes.pop(worker)
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            process.kill()  # it may not have its group yet
-            process.join()
+            self._processes.pop(worker).kill()

@@ -16,6 +16,7 @@ from kombu.common import Broadcast
 
 import balsadb.redis.celery  # noqa: F401
 from fuzz.celery_setups.plan import COPIED_TO, Job, Plan, Worker
+from kit.workers import note_run, noted_runs
 
 
 @dataclass(frozen=True)
@@ -46,7 +47,7 @@ class Shop:
 
         @app.task(name="step", bind=True, shared=False)
         def step(task, *earlier, number, seconds=0, first=""):
-            self._note(number, name)
+            note_run(self.folder / "runs", number, name)
             time.sleep(seconds)
             if first == "wait":
                 while not (self.folder / f"gate-{number}").exists():
@@ -57,13 +58,9 @@ class Shop:
 
         @app.task(name="announce", shared=False, ignore_result=True)
         def announce(number):
-            self._note(number, name)
+            note_run(self.folder / "runs", number, name)
 
         return app
-
-    def _note(self, number: int, worker: str) -> None:
-        with (self.folder / "runs").open("ab", buffering=0) as file:
-            file.write(f"{number} {worker}\n".encode())
 
     def _is_first_run(self, number: int) -> bool:
         try:
@@ -74,15 +71,10 @@ class Shop:
 
     def runs(self) -> list[tuple[int, str]]:
         """Return the task and the worker of each run so far."""
-        lines = (self.folder / "runs").read_text().split("\n")[:-1]
-        return [(int(number), worker) for number, worker in map(str.split, lines)]
+        return [(int(number), name) for number, name in map(str.split, noted_runs(self.folder / "runs"))]
 
     def work(self, worker: Worker) -> None:
-        """Be a worker, in a process group of its own."""
-        os.setpgid(0, 0)
-        with (self.folder / f"{worker.name}.log").open("ab") as log:
-            os.dup2(log.fileno(), 1)
-            os.dup2(log.fileno(), 2)
+        """Be a worker."""
         warnings.simplefilter("ignore", SecurityWarning)  # about running as root
         ready = self.folder / f"ready-{os.getpid()}"
         signals.worker_ready.connect(lambda **_: ready.touch(), weak=False)

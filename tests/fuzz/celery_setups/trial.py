@@ -170,7 +170,6 @@ def try_seed(seed: int, patience: float) -> bool:
     plan = draw(seed)
     with LocalCluster(plan.nodes) as cluster, tempfile.TemporaryDirectory() as folder:
         shop = Shop(plan, tuple(cluster.servers), Path(folder))
-        (shop.folder / "runs").touch()
         trial = Trial(shop, cluster, patience)
         try:
             trial.run()

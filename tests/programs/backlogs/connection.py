@@ -9,6 +9,7 @@ from redis import Redis
 from redis.sentinel import Sentinel
 
 from balsadb.util.address import parse_address
+from kit.workers import note_run
 
 PATIENCE_SECONDS = 900
 """For one step. A client's timeout must be longer than its longest script, as with Redis."""
@@ -23,5 +24,4 @@ def connect() -> Redis:
 def note(job: str) -> None:
     """Note outside of the database that a job has run. It takes a while, so that the backlog stays."""
     time.sleep(0.02)
-    with open(os.environ["RAN"], "a") as file:
-        file.write(f"{job}\n")
+    note_run(os.environ["RAN"], job)

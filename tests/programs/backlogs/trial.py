@@ -5,8 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import signal
-import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +15,8 @@ import redis
 
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
-from kit.waiting import wait_until
+from kit.waiting import comes_true, wait_until
+from kit.workers import Worker, noted_runs
 from programs.backlogs.connection import PATIENCE_SECONDS, connect
 
 ABANDONED = 1_000
@@ -47,7 +46,6 @@ class Trial:
         self._cluster = LocalCluster(directory=directory / "nodes", command=command)
         self._kills = self._peak_mib = 0
         self._ran = directory / "ran"
-        self._ran.touch()
 
     def __enter__(self) -> Trial:
         self._cluster.__enter__()
@@ -82,12 +80,14 @@ class Trial:
 
     def work(self, what: str, command: list[str], is_done: Callable[[], object] = lambda: True) -> int:
         """Run a worker until `is_done` and across a kill of the leader; return how many jobs have run."""
-        with self._timed(what) as notes, _Worker(command, self._directory / "worker.log") as worker:
-            worker.run_until(lambda: len(self._jobs_run()) >= WORKED and is_done())
+        with self._timed(what) as notes, Worker(command, self._directory / "worker.log") as worker:
+            _supervise(worker, lambda: len(self._jobs_run()) >= WORKED and is_done())
             self._kill_leader()
             goal = len(self._jobs_run()) + WORKED
-            worker.run_until(lambda: len(self._jobs_run()) >= goal)
-            notes.append(f"leader killed meanwhile, worker starts: {worker.starts}")
+            _supervise(worker, lambda: len(self._jobs_run()) >= goal)
+            notes.append(f"leader killed meanwhile, worker starts: {worker.restarts + 1}")
+            worker.terminate()  # a warm shutdown returns prefetched jobs to the queue
+            worker.wait(60)
         self._cluster.wait_ready(PATIENCE_SECONDS)
         return len(self._jobs_run())
 
@@ -110,7 +110,7 @@ class Trial:
         )
 
     def _jobs_run(self) -> set[str]:
-        return set(self._ran.read_text().split())
+        return set(noted_runs(self._ran))
 
     def _term(self) -> int:
         return self.redis.info("raft")["raft_term"]
@@ -151,39 +151,15 @@ def _repeat(action: Callable[[], object]) -> int:
     return _ATTEMPTS
 
 
-class _Worker:
-    """A worker process that is restarted when it exits, as under systemd."""
+def _supervise(worker: Worker, condition: Callable[[], object]) -> None:
+    """Wait for a condition, and restart the worker when it exits, as systemd does."""
 
-    def __init__(self, command: list[str], log: Path) -> None:
-        self._command, self._log = command, log
-        self.starts = 0
+    def is_over() -> bool:
+        if condition():
+            return True
+        assert worker.restarts < 5, f"the worker keeps exiting:\n{worker.log.read_text()[-3_000:]}"
+        worker.revive()
+        return False
 
-    def __enter__(self) -> _Worker:
-        self._start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._process.terminate()  # a warm shutdown returns prefetched jobs to the queue
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            self._process.wait(60)
-        self._kill()
-
-    def run_until(self, condition: Callable[[], object]) -> None:
-        deadline = time.monotonic() + PATIENCE_SECONDS
-        while not condition():
-            if self.starts > 5 or time.monotonic() > deadline:
-                raise AssertionError(f"the worker does not work:\n{self._log.read_text()[-3_000:]}")
-            if self._process.poll() is not None:
-                self._kill()
-                self._start()
-            time.sleep(0.2)
-
-    def _start(self) -> None:
-        self.starts += 1
-        with self._log.open("ab") as log:
-            self._process = subprocess.Popen(self._command, stdout=log, stderr=log, start_new_session=True)
-
-    def _kill(self) -> None:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(self._process.pid, signal.SIGKILL)
-        self._process.wait()
+    has_worked = comes_true(is_over, PATIENCE_SECONDS, every=0.2)
+    assert has_worked, f"the worker does not work:\n{worker.log.read_text()[-3_000:]}"

@@ -12,6 +12,7 @@ from redis.asyncio.sentinel import Sentinel as AsyncSentinel
 from redis.sentinel import Sentinel
 
 import balsadb.redis.asyncio
+from kit.workers import note_run
 from programs.place import SENTINELS, URL
 
 IS_OURS = URL.startswith("balsadb")
@@ -35,5 +36,4 @@ def connect_async() -> asyncio.Redis:
 
 def note(number: int) -> None:
     """Note outside of the database that a task has run."""
-    with open(os.environ["RAN"], "a") as file:
-        file.write(f"{number}\n")
+    note_run(os.environ["RAN"], number)

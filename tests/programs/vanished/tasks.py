@@ -16,6 +16,7 @@ from celery import Celery
 from rq import Queue, SimpleWorker
 
 import balsadb.redis.celery
+from kit.workers import note_run
 from programs.place import HOST, PORT, URL
 
 OPTIONS = json.loads(os.environ.get("OPTIONS", "{}"))
@@ -30,8 +31,7 @@ app.conf.broker_connection_retry_on_startup = True
 
 def note(file: str, *words: object) -> None:
     """Append a line to one of the files that `vanish.py` reads."""
-    with open(os.environ[file], "a") as lines:
-        lines.write(" ".join(map(str, words)) + "\n")
+    note_run(os.environ[file], *words)
 
 
 def work(number: int) -> None:

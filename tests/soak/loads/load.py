@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import random
-import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -13,6 +12,7 @@ import redis
 
 from balsadb import BlockingClerk
 from kit.waiting import comes_true
+from kit.workers import Worker
 from soak.deployment import PATIENCE_SECONDS, Deployment
 from soak.results import WrongResult
 
@@ -36,7 +36,7 @@ class Load:
         """Results that were right."""
         self.cut_off = 0
         """Failures that are permitted, such as the disconnection of a subscriber."""
-        self.worker: subprocess.Popen[bytes] | None = None
+        self.worker: Worker | None = None
         self.resources = contextlib.ExitStack()
         self.stopping = threading.Event()
         self._reported = 0

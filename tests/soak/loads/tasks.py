@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import os
 import re
-import subprocess
 import sys
 from collections import deque
-from pathlib import Path
 
 from rq import Queue
 from rq.job import Job
 
+from kit.workers import Worker, noted_runs
 from soak.loads import workers
 from soak.loads.load import Load
 from soak.results import WrongResult, check_exactly_once, expect
-
-TESTS = Path(__file__).resolve().parents[2]
 
 
 class Tasks(Load):
@@ -36,30 +33,25 @@ class Tasks(Load):
         raise NotImplementedError
 
     def prepare(self) -> None:
-        self.notes.touch()
         command = [sys.executable, "-m", workers.__name__, self.library, self.url]
-        environment = {**os.environ, "PYTHONPATH": os.fspath(TESTS)}
-        with (self.deployment.logs / f"{self._stem}.log").open("wb") as log:
-            worker = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=log, stderr=log, env=environment, process_group=0
-            )
-        self.worker = self.resources.enter_context(worker)
-        self.resources.callback(worker.kill)
+        self.worker = self.resources.enter_context(
+            Worker(command, self.deployment.logs / f"{self._stem}.log")
+        )
 
     def step(self) -> None:
-        if self.worker.poll() is not None:
-            raise WrongResult(f"the worker has exited with status {self.worker.returncode}")
+        if self.worker.status is not None:
+            raise WrongResult(f"the worker has exited with status {self.worker.status}")
         with self.timed():
             self.send()
         self.sent += 1
 
     def conclude(self) -> None:
-        self.wait_for(lambda: len(set(self._runs())) >= self.sent or self.worker.poll() is not None)
+        self.wait_for(lambda: len(set(self._runs())) >= self.sent or self.worker.status is not None)
         check_exactly_once(self.sent, self._runs())
         self.checked = self.sent
 
     def _runs(self) -> list[int]:
-        return [int(line) for line in self.notes.read_bytes().split()]
+        return [int(line) for line in noted_runs(self.notes)]
 
 
 class CeleryTasks(Tasks):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import sys
-import threading
+
+from kit.workers import note_run
 
 VISIBILITY_SECONDS = 24 * 3600
 """No worker is killed, so no task has a reason to run twice."""
@@ -12,8 +12,7 @@ VISIBILITY_SECONDS = 24 * 3600
 
 def note(path: str, number: int) -> int:
     """Record outside the database that a task ran, and return its result."""
-    with open(path, "ab", buffering=0) as file:
-        file.write(b"%d\n" % number)
+    note_run(path, number)
     return -number
 
 
@@ -40,14 +39,8 @@ def rq_connection(url: str):
     return redis.Redis.from_url(url, socket_timeout=None)
 
 
-def _exit_with_parent() -> None:
-    os.read(sys.stdin.fileno(), 1)
-    os._exit(0)
-
-
 if __name__ == "__main__":
     _, library, url = sys.argv
-    threading.Thread(target=_exit_with_parent, daemon=True).start()
     if library == "celery":
         quiet = ["--without-mingle", "--without-gossip", "--loglevel", "warning"]
         celery_app(url).worker_main(["--quiet", "worker", "--pool", "solo", *quiet])
