@@ -32,7 +32,7 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 define HELP
 make run        start three nodes and their dashboard
 make quick      lint, types and the fast tests, before each commit; ONLY=raft tests one folder
-make test       also a real cluster and every oracle
+make test       also real clusters, files of earlier releases and some seeds
 make ci         what a pull request must pass; needs root
 make test-all   everything that a release must pass; takes hours
 make sim        500 random simulated clusters; RUNS=n, SEED=n
