@@ -266,11 +266,16 @@ class Pipeline:
             effects.again |= writes is _LOOK or reads is _LOOK
 
     def _answer_reads(self) -> None:
-        """Run the reads whose read index is applied."""
+        """Run the reads whose read index is applied.
+
+        A new cluster's second entry raises its feature level. Reads wait for it, since programs take a reply
+        to mean that the cluster is ready.
+        """
         due = self._requests.due
         reads = self._queues.reads
-        if reads.confirmed:
-            due.extend(reads.runnable(self._machine.applied_index))
+        applied = self._machine.applied_index
+        if reads.confirmed and not (applied == 1 and self._queues.levels.is_forming):
+            due.extend(reads.runnable(applied))
         if due:
             self._runner.answer()
 

@@ -80,6 +80,11 @@ class FeatureLevels(RequestQueue):
         """Requests held until the cluster's feature level rises to one that all members already support."""
         proposals.level = machine.level
 
+    @property
+    def is_forming(self) -> bool:
+        """Tell whether the cluster has no feature level yet, although all its members support one."""
+        return self._machine.level < TYPES and self.find_common() > 0
+
     def _needed(self, request: Request) -> int:
         """A new cluster also holds changes of users, since it would ignore or refuse some of their rules."""
         needed = _needed(request)
