@@ -261,7 +261,8 @@ class Clients:
 
         A follower asks for a read index once a second, and a read restarts that timer.
         """
-        await self.loop.hurry(self.loop.create_task(self.run(Load(GET, FOUND, 1, 1, 0, 0), 1, -1)))
+        read = Load(encode("EXISTS KEY"), b":1\r\n", 1, 1, 0, 0)
+        await self.loop.hurry(self.loop.create_task(self.run(read, 1, -1)))
         await self.loop.hurry(self.loop.create_task(asyncio.sleep(SETTLE_SECONDS)))
 
     async def run(self, load: Load, rounds: int, first: int = 0) -> None:
