@@ -20,7 +20,7 @@ READS = (
         150,
         ("raft.reads:_arrive", "if is_quorum_of(core.halves, (core.id, read.source)):", "if True:"),
         focus=LONG_REIGNS,
-        first=234,
+        first=414,
     ),
     scripted(
         "a read joins a round that has already begun",
