@@ -22,6 +22,7 @@ from typing import Any, Final
 
 from balsadb.kv.protocol.limits import READS_BYTES_MAX
 from balsadb.kv.search.aggregation.values import MEMORY_BYTES_MAX
+from balsadb.replica.reads.job_memory import UNREAD_MS
 from balsadb.testing import LocalCluster
 from harness import BenchError, pack_command, run_main, say, split_address
 from kit.waiting import wait_until
@@ -281,7 +282,8 @@ def buffers(rows: list[list[str]]) -> None:
         pipelines = [b"".join(gets[n : n + 10]) for n in range(0, 600, 10)]
         unread_mib = 128 + 2 * 10
         with node.row("client buffers: unread replies", unread_mib):
-            node.send_from_many(stack, pipelines, 0.2)
+            # Each read ends before the next begins, so none holds memory in the queue of long reads.
+            node.send_from_many(stack, pipelines[:30], 0.2 + UNREAD_MS / 1000)
         stack.close()
         node.restart()
         with node.row("the same at once, as long reads", unread_mib + 128 + 2 * len(pipelines)):

@@ -18,8 +18,8 @@ RELIEF_MS: Final = 100
 UNREAD_BYTES: Final = 128 * 1024 * 1024
 UNREAD_SHARE: Final = 8
 UNREAD_MS: Final = 1_000
-"""A large job waits this long while clients have more to read than `UNREAD_BYTES`, or than that share of the
-budget. Most read in time, and one that does not must not make others time out."""
+"""The oldest large job waits this long while clients have more to read than `UNREAD_BYTES`, or than that
+share of the budget. The later ones wait for their turn as the oldest. Most clients read in time."""
 
 
 class Verdict(Enum):
@@ -60,11 +60,14 @@ class JobMemory:
     def judge_oldest(self, jobs: list[Job], now_ms: int) -> Verdict:
         """Decide about the oldest job, and free memory for it if necessary."""
         budget = self.budget
-        wanted = jobs[0].wanted_bytes
-        if jobs[0].size <= self._small_bytes:
+        oldest = jobs[0]
+        wanted = oldest.wanted_bytes
+        if oldest.size <= self._small_bytes:
             return Verdict.RUN
-        if self._awaits_readers(jobs[0], now_ms):
-            return Verdict.WAIT
+        if self._has_much_unread():
+            oldest.waits_until_ms = oldest.waits_until_ms or now_ms + UNREAD_MS
+            if now_ms < oldest.waits_until_ms:
+                return Verdict.WAIT
         if wanted <= budget.room():
             return Verdict.RUN
         self.relieve(jobs, now_ms)
@@ -74,12 +77,6 @@ class JobMemory:
 
     def _has_much_unread(self) -> bool:
         return self.budget.unread_bytes() > min(UNREAD_BYTES, self.budget.limit // UNREAD_SHARE)
-
-    def _awaits_readers(self, job: Job, now_ms: int) -> bool:
-        if not self._has_much_unread():
-            return False
-        job.waits_until_ms = job.waits_until_ms or now_ms + UNREAD_MS
-        return now_ms < job.waits_until_ms
 
     def relieve(self, jobs: list[Job], now_ms: int) -> None:
         """Make room for writes and for the oldest job, unless the last attempt was too recent."""
