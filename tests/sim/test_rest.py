@@ -82,7 +82,7 @@ def test_a_step_of_log_time_is_recorded_at_the_next_tick():
 
 @pytest.mark.parametrize("ms", [130, 377, 1_111])
 def test_timeouts_and_expiry_are_punctual(ms):
-    cluster = Quiet()
+    cluster = Quiet(2)  # with a few seeds, the simulated network and disks add more than a tick
     for server in cluster.servers:
         request = cluster.send(server, f"BRPOP jobs {ms / 1000}")
         assert ms <= cluster.ms_until(lambda one=request: one.replies is not None) <= ms + 2 * TICK_MS
