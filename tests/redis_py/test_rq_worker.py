@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import socket
 import subprocess
 import sys
 import urllib.request
@@ -11,7 +12,7 @@ import urllib.request
 import pytest
 import redis
 
-from balsadb.redis import Connection, Redis
+from balsadb.redis import Redis
 from installed import require_package
 from kit.waiting import wait_until
 
@@ -45,11 +46,10 @@ def work(queue, cluster, monkeypatch):
     import rq
 
     words = []
-    write = Connection._write
 
-    def losing(connection, data, seconds):
+    def losing(write, sock, data):
         if not (ended and words and words[0] in bytes(data) and (found := SESSION.search(bytes(data)))):
-            return write(connection, data, seconds)
+            return write(sock, data)
         words.clear()
         with redis.Redis.from_url(f"redis://{cluster.servers[0]}") as other:
             other.execute_command("SESSION CLOSE", found[1])
@@ -60,7 +60,9 @@ def work(queue, cluster, monkeypatch):
         rq.SimpleWorker([queue], connection=queue.connection).work(burst=True)
         assert not words
 
-    monkeypatch.setattr(Connection, "_write", losing)
+    for name in "send", "sendall":
+        write = getattr(socket.socket, name)
+        monkeypatch.setattr(socket.socket, name, lambda sock, data, write=write: losing(write, sock, data))
     monkeypatch.setattr(rq.SimpleWorker, "_install_signal_handlers", lambda self: None)
     monkeypatch.setattr(rq.SimpleWorker, "death_penalty_class", rq.timeouts.TimerDeathPenalty)
     return run
