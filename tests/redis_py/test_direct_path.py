@@ -17,6 +17,7 @@ from balsadb.client import ClerkOptions
 from balsadb.redis import Redis, failover, sockets
 from balsadb.redis.errors import OutcomeUnknown
 from balsadb.testing import LocalCluster
+from kit.waiting import wait_until
 from redis_py.direct import count_direct_commands
 
 pytestmark = pytest.mark.slow
@@ -150,8 +151,8 @@ def test_the_session_is_renewed_among_reads(node, direct, monkeypatch):
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 def test_a_forked_child_does_not_use_the_socket_or_the_session_of_its_parent(r, direct):
     connection = r.connection_pool._available_connections[0]
-    assert r.incr("n") == 1
-    assert connection._conversation.direct is not None
+    # A heartbeat before the reply hands a call to the core.
+    wait_until(lambda: r.set("n", 1) and connection._conversation.direct is not None, 30, "a direct reply")
     if not (child := os.fork()):
         try:
             connection.send_command("INCR", "n")
