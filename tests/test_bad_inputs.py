@@ -14,7 +14,7 @@ from balsadb.kv.rdb.payload import seal, write_length
 from kv.conftest import Fed
 
 TESTS = Path(__file__).parent
-PAGE = TESTS.parent / "docs" / "bad-inputs.md"
+PAGE = TESTS.parent / "docs" / "architecture" / "bad-inputs.md"
 INPUTS = 53
 ELSEWHERE = {21, 22, 26}
 """Rows about passwords and TLS, which have tests of their own."""

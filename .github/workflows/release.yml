@@ -1,4 +1,4 @@
-# Tests, builds and publishes the version that a tag names (docs/releasing.md).
+# Tests, builds and publishes the version that a tag names (docs/architecture/releasing.md).
 name: release
 
 on:

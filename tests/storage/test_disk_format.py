@@ -1,4 +1,7 @@
-"""docs/disk-format.md as a specification: fields at their offsets. A change here needs a new version."""
+"""docs/architecture/disk-format.md as a specification: fields at their offsets.
+
+A change here needs a new version.
+"""
 
 import struct
 

@@ -2,7 +2,8 @@
 
 A faulty server must not be able to exhaust the client's memory. The lengths in a reply's headers are checked
 against limits before anything is buffered, and nesting uses an explicit stack, not recursion (bad input 38 in
-docs/bad-inputs.md). Anything that is not RESP raises `ProtocolError`, after which the connection is unusable.
+docs/architecture/bad-inputs.md). Anything that is not RESP raises `ProtocolError`, after which the connection
+is unusable.
 """
 
 from __future__ import annotations

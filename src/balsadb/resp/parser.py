@@ -18,8 +18,8 @@ nested arrays as arguments. The checks needed to make it strict cost more time t
 
 The limits ensure that a client can make the server buffer at most `command_bytes_max` plus one read, and that
 each byte is examined a bounded number of times, however the stream is split (bad inputs 4, 8, 15 in
-docs/bad-inputs.md). A command beyond the limits is read to its end and discarded, so that its client, which
-is still sending, can read the error.
+docs/architecture/bad-inputs.md). A command beyond the limits is read to its end and discarded, so that its
+client, which is still sending, can read the error.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ _CR: Final = 0x0D
 _LF: Final = 0x0A
 _ATTACKS: Final = (b"post", b"host:")
 """First words of lines in an HTTP request, by which a browser's cross-protocol attack is detected (bad input
-24 in docs/bad-inputs.md)."""
+24 in docs/architecture/bad-inputs.md)."""
 _SPLIT_BYTES_MAX: Final = 32 * 1024
 """Longer input is not split, since it probably has a large value."""
 _COUNTS: Final = {b"*%d" % count: count for count in range(1, 256)}
@@ -260,7 +260,8 @@ class CommandParser:
             line, position = self._take_line(data, begin, b"\n", b"too big inline request")
             if data.find(b"\0", begin, position) >= 0:
                 # Redis never finds the end of a line that contains a NUL, and eventually fails with "too big
-                # inline request". Report the same error at once (bad inputs 11, 25 in docs/bad-inputs.md).
+                # inline request". Report the same error at once (bad inputs 11, 25 in
+                # docs/architecture/bad-inputs.md).
                 self._fail(b"too big inline request")
             elif line is not None:
                 self._inline(line, commands)

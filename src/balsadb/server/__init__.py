@@ -16,5 +16,5 @@
     sockets.py   socket options
 
 Each part imports only those listed below it. Everything here is I/O and wiring: the decisions, which must be
-deterministic, are made by the replica. docs/architecture/server.md describes how the parts work together.
+deterministic, are made by the replica. docs/architecture/node.md describes how the parts work together.
 """

@@ -9,5 +9,5 @@
 
 Each package imports only those listed below it.
 
-docs/disk-format.md specifies the file formats; docs/architecture/storage.md explains the design.
+docs/architecture/disk-format.md specifies the file formats; docs/architecture/storage.md explains the design.
 """

@@ -155,7 +155,10 @@ class FrameDecoder:
         self._need = 0
         """Total length of the unfinished frame; 0 when there is none."""
         self.misaddressed = 0
-        """Number of messages dropped for a wrong sender or receiver (bad input 40 in docs/bad-inputs.md)."""
+        """Number of messages dropped for a wrong sender or receiver.
+
+        That is bad input 40 in docs/architecture/bad-inputs.md.
+        """
 
     def expect(self, source: NodeId, target: NodeId) -> None:
         """End the handshake, and from now on accept only Raft messages from `source` to `target`."""

@@ -96,7 +96,7 @@ def test_the_largest_record_behind_many_tiny_ones_fits_into_a_block(tmp_path):
 
 
 def test_the_bytes_are_those_of_the_format(sound):
-    """docs/disk-format.md, field by field."""
+    """docs/architecture/disk-format.md, field by field."""
     magic, version, length, checksum = struct.unpack_from("<8sIII", sound)
     assert (magic, version) == (b"BALSBACK", 1)
     content = sound[20 : 20 + length]

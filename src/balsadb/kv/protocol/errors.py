@@ -170,7 +170,8 @@ def unknown_command(argv: list[bytes]) -> ErrorReply:
             break
         shown += b"'%b' " % _text(word, SHOWN_BYTES_MAX - len(shown))
     name = _text(argv[0], SHOWN_BYTES_MAX) if argv else b""
-    # Line ends are replaced, so that client input can't forge another reply (case 23 in docs/bad-inputs.md).
+    # Line ends are replaced, so that client input can't forge another reply
+    # (case 23 in docs/architecture/bad-inputs.md).
     text = b"ERR unknown command '%b', with args beginning with: %b" % (name, shown)
     return ErrorReply(text.translate(_LINE_ENDS))
 

@@ -216,7 +216,7 @@ async def start(
         max_line_size=LINE_BYTES_MAX,
         max_field_size=LINE_BYTES_MAX,
         shutdown_timeout=SHUTDOWN_S,
-        auto_decompress=False,  # prevents decompression bombs (case 45 in docs/bad-inputs.md)
+        auto_decompress=False,  # prevents decompression bombs (case 45 in docs/architecture/bad-inputs.md)
     )
     await runner.setup()
     try:

@@ -9,7 +9,8 @@ that no block is missing. A file that was cut short, or has a flipped bit, is re
 restored from it. The SHA-256 identifies the backup: all nodes of a restored cluster must be restored from the
 same one.
 
-docs/disk-format.md specifies the format. These functions block, so they must not run on a node's event loop.
+docs/architecture/disk-format.md specifies the format. These functions block, so they must not run on a node's
+event loop.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ bytes of non-zero padding (the *fill*) up to the end of a sector. So
 * its header lies in one sector, so it is there as a whole or not at all;
 * its last byte is never zero, so a batch that ends in zeros is incomplete.
 
-docs/disk-format.md describes each field.
+docs/architecture/disk-format.md describes each field.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""CLERK: what BalsaDB's own clients need of a node besides sessions (docs/architecture/protocols.md).
+"""CLERK: what BalsaDB's own clients need of a node besides sessions (docs/architecture/client.md).
 
 No user needs a permission for it. `dispatch/transaction.py` handles the subcommands inside MULTI.
 """

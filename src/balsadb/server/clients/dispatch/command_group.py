@@ -47,7 +47,8 @@ _FAST_ARGUMENTS_MAX: Final = 256
 
 LOCAL_NS_MAX: Final = 2_000_000
 """Time limit for the locally answered commands of one group; then the group ends and other clients are
-served. Without it, 250 KB of input could cause many seconds of work (case 16 in docs/bad-inputs.md)."""
+served. Without it, 250 KB of input could cause many seconds of work (case 16 in
+docs/architecture/bad-inputs.md)."""
 
 
 class ReadTransaction:
