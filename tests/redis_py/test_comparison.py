@@ -25,7 +25,8 @@ def test_a_new_parameter_is_noticed(monkeypatch):
 
 
 def test_the_manual_lists_what_has_no_effect_or_is_refused():
-    manual = (ROOT / "docs/connecting.md").read_text()
+    manual = (ROOT / "docs/redis-py-reference.md").read_text()
+    manual = manual.partition("# The arguments of redis-py\n")[2].partition("\n#")[0]
     assert [
         name for name in (*arguments.WITHOUT_EFFECT, *arguments.REFUSED) if f"`{name}`" not in manual
     ] == []

@@ -10,7 +10,7 @@ VALUE_BYTES = 24 * 1024
 RECENT = 2 * CACHE_BYTES // VALUE_BYTES
 """Reads choose among this many keys, half of which fit."""
 OVERSHOOT_BYTES = 4 * 2**20
-"""Eviction may lag by this much (docs/eviction-reference.md)."""
+"""Eviction may lag by this much (docs/eviction.md)."""
 TTL_SECONDS = 10
 
 

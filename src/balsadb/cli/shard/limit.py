@@ -1,4 +1,11 @@
-"""`balsadb shard limit`: sets and shows a database's memory limit and policy over all its shards."""
+"""`balsadb shard limit`: sets and shows a database's memory limit and policy over all its shards.
+
+After a spread, a shard keeps a higher limit until it has deleted the keys that have moved. The command allows
+for that, and shows the limit that applies afterwards.
+
+A plain Redis client, or `balsadb shell --shard NAME`, can still set the share of one shard. This command and
+`balsadb doctor` report shares that are not in proportion to the slots.
+"""
 
 from __future__ import annotations
 

@@ -21,7 +21,14 @@ def reach_of(policy: bytes) -> int:
 def configured(
     settings: ClusterSettings, values: Mapping[bytes, bytes], databases: Sequence[int]
 ) -> ClusterSettings:
-    """Apply the values of a CONFIG SET, and remove the derived settings of `databases` that they relax."""
+    """Apply the values of a CONFIG SET, and remove the derived settings of `databases` that they relax.
+
+    * If `maxmemory` is set to 0, or to at least its old value plus the derived limits, the derived limits are
+      removed. The old value counts only if it applied to a database.
+    * If `maxmemory-policy` is set, the derived policies are removed, except those that protect keys:
+      `noeviction` always stays, and `volatile-*` stays if the new policy is `allkeys-*`.
+    * If `maxmemory-dbN` or `maxmemory-policy-dbN` is set, that setting is no longer derived.
+    """
     derived = [name for name in settings.derived if name not in values]
     removed: dict[bytes, bytes] = {}
     if POLICY in values:
