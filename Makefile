@@ -214,7 +214,7 @@ $(NATIVE_READY): $(TOOLS) hatch_build.py $(filter-out %.pyc %/__pycache__,$(call
 		> "$$($(NATIVE)/bin/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/first.pth"
 	@touch $@
 
-# Measures all tables of docs/performance.md, docs/architecture/measurements.md and the README, and writes them there.
+# Measures all tables of docs/performance.md and the README, and writes them there.
 # benchmarks/README.md says what it needs. RELEASED=PYTHON adds columns for the compiled last release of that Python.
 bench: $(NATIVE_READY) $(VENV)/.with-bench
 	$(NATIVE)/bin/python benchmarks/page.py --plain $(BIN)/python $(if $(RELEASED),--release $(RELEASED))

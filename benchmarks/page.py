@@ -32,7 +32,7 @@ from harness import Machine, run_main, run_output, say
 from report import OURS, REDIS
 from shards import measure_splits
 from systems import START_SECONDS
-from tables import MEASUREMENTS, PAGE, README, ROOT, Runs, figures, markdown, ratios, table, written
+from tables import PAGE, README, ROOT, Runs, figures, markdown, ratios, table, written
 from timeline import draw, measure_timelines
 
 RESULTS = ROOT / "build/bench"
@@ -72,11 +72,11 @@ PLACES: list[tuple[Path, str, Callable[[Runs], str]]] = [
     (PAGE, "rest", _with_ratio("% of a core", COMPILED, RELEASE)),
     (PAGE, "failover", _with_ratio("ms", COMPILED, RELEASE)),
     (PAGE, "capacity", partial(table, "")),
-    (MEASUREMENTS, "changes", _with_ratio("op/s", sizing.CHANGED, sizing.USUAL)),
-    (MEASUREMENTS, "footprint", partial(table, "")),
-    (MEASUREMENTS, "commands", _with_ratio("µs", OURS, REDIS)),
-    (MEASUREMENTS, "splits", partial(table, "pause, s")),
-    (MEASUREMENTS, "hits", partial(table, "hits, %")),
+    (PAGE, "changes", _with_ratio("op/s", sizing.CHANGED, sizing.USUAL)),
+    (PAGE, "footprint", partial(table, "")),
+    (PAGE, "commands", _with_ratio("µs", OURS, REDIS)),
+    (PAGE, "splits", partial(table, "pause, s")),
+    (PAGE, "hits", partial(table, "hits, %")),
 ]
 """Where each table stands, and how it is shown there."""
 

@@ -13,7 +13,6 @@ from report import paired_ratio
 
 ROOT = Path(__file__).resolve().parents[1]
 PAGE = ROOT / "docs/performance.md"
-MEASUREMENTS = ROOT / "docs/architecture/measurements.md"
 README = ROOT / "README.md"
 
 Runs = dict[tuple[str, str], list[float]]

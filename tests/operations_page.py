@@ -13,6 +13,9 @@ GUIDES = {
     for name in ("operations", "upgrading", "members", "tools", "backup", "bootstrap", "restore", "recovery")
 }
 """The pages for operators, in the order in which a test runs their commands on one cluster."""
+SHELL = GUIDES["tools"].split("\n## The shell\n")[1].split("\n## ")[0]
+"""This section needs a terminal, so `e2e/test_examples.py` runs it. Empty lines take its place in GUIDES."""
+GUIDES["tools"] = GUIDES["tools"].replace(SHELL, "\n" * SHELL.count("\n"))
 PROMPT = re.compile(r"(?:(?P<machine>db\d)#|\$) (?P<command>.*)")
 HIDDEN = re.compile(r"<!-- test: (.*) -->")
 SETTINGS = re.compile(r"# /etc/balsadb/balsadb\.toml on (db\d)")

@@ -8,7 +8,7 @@ import pytest
 import page
 from harness import BenchError
 from spreading import Tables
-from tables import MEASUREMENTS, PAGE, README, median_and_range, ratios, table, written
+from tables import PAGE, README, median_and_range, ratios, table, written
 
 
 def test_a_figure_is_a_mean_with_its_standard_error_and_a_missing_one_is_blank():
@@ -39,10 +39,10 @@ def test_a_change_of_speed_that_both_systems_meet_is_no_error_of_their_ratio(our
 def test_every_table_of_the_pages_is_written_by_a_benchmark():
     names = ["machine", "documents", "checkpoints", "vectors", "million-vectors", "text", "text-million"]
     names += ["large-values", *(f"shards-{one}" for one in Tables(0).runs)]
-    texts = {path: path.read_text() for path in (PAGE, MEASUREMENTS, README)}
+    texts = {path: path.read_text() for path in (PAGE, README)}
     for path, name, *_ in [*page.PLACES, *((PAGE, name) for name in names)]:
         texts[path] = written(texts[path], name, "measured")
-    assert not re.search(r"^\|", texts[PAGE] + texts[MEASUREMENTS], re.MULTILINE)
+    assert not re.search(r"^\|", texts[PAGE], re.MULTILINE)
     with pytest.raises(BenchError):
         written(texts[PAGE], "other", "")
 

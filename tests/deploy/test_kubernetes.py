@@ -1,4 +1,18 @@
-"""The Helm chart through a cluster's life, with a real API server and controllers, and pods as processes."""
+"""The Helm chart through a cluster's life, with a real API server and controllers, and pods as processes.
+
+These tests use the real API server and the StatefulSet and Job controllers of Kubernetes, with RBAC and the
+`restricted` Pod Security Standard. A stand-in for the kubelet runs the pods' commands, probes and hooks as
+processes in network namespaces.
+
+A client writes during the following changes, and the test fails if an acknowledged write is lost:
+
+* upgrades from 0.3.0 and 0.4.0;
+* scaling up and down, the loss of a volume, and a restart of all pods;
+* changing the password, turning on TLS, and renewing certificates.
+
+There are also tests of a subchart, IPv6, a mistyped image, a lost majority, backup and restore on a volume,
+and the proxy as a sidecar.
+"""
 
 from __future__ import annotations
 

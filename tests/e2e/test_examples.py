@@ -16,7 +16,7 @@ from e2e.migration.conftest import cluster, new, old
 from e2e.migration.migrating import PATIENCE_SECONDS, fill, port_of
 from e2e.test_shell import Terminal
 from installed import require
-from operations_page import Step, steps
+from operations_page import SHELL, Step, steps
 from real_redis import real_redis
 
 pytestmark = pytest.mark.extra
@@ -44,7 +44,7 @@ def run(step: Step, cluster, directory: Path, old_address: str = "") -> list[str
 
 
 def test_the_page_of_the_shell(cluster, new, tmp_path):
-    session, single, piped = steps((DOCS / "shell.md").read_text())
+    session, single, piped = steps(SHELL)
     assert session.command == f"balsadb shell --servers {SERVERS}"
     greeting, *lines = session.shown
     terminal = Terminal(cluster, tmp_path / "history")
