@@ -9,6 +9,8 @@ from outages.cells import Cell
 TABLE = re.compile(r"^\| program \|.*\n(?:\|.*\n)+", re.MULTILINE)
 Table = dict[str, dict[str, str]]
 """The text for each row's title and each column's title."""
+BETWEEN_TITLES = "<br>"
+"""Separates the programs that share a line of the page."""
 
 
 def summary(cells: list[Cell]) -> str:
@@ -37,11 +39,23 @@ def render(table: Table) -> str:
 def read(page: str) -> Table:
     lines = TABLE.search(page)[0].splitlines()
     header, _, *rows = ([text.strip() for text in line.split("|")[1:-1]] for line in lines)
-    return {title: dict(zip(header[1:], texts, strict=True)) for title, *texts in rows}
+    return {
+        title: dict(zip(header[1:], texts, strict=True))
+        for titles, *texts in rows
+        for title in titles.split(BETWEEN_TITLES)
+    }
+
+
+def grouped(table: Table) -> Table:
+    """Return a table with one row for each distinct result, titled with all programs that have it."""
+    titles: dict[frozenset[tuple[str, str]], list[str]] = {}
+    for title, row in table.items():
+        titles.setdefault(frozenset(row.items()), []).append(title)
+    return {BETWEEN_TITLES.join(alike): table[alike[0]] for alike in titles.values()}
 
 
 def update(page: str, results: Table) -> str:
     """Return the page with new results. Columns that were not run keep theirs."""
     old = read(page)
-    table = render({title: old.get(title, {}) | row for title, row in results.items()})
+    table = render(grouped({title: old.get(title, {}) | row for title, row in results.items()}))
     return TABLE.sub(lambda _: table, page)

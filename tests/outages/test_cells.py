@@ -37,3 +37,17 @@ def test_the_table_shows_each_length_and_a_listed_fault():
 def test_a_run_of_some_columns_keeps_the_others():
     page = "above\n\n" + table.render({"row": {"one": "old", "two": "kept"}}) + "\nbelow\n"
     assert table.update(page, {"row": {"one": "new"}}) == page.replace("old", "new")
+
+
+def test_programs_share_a_line_only_while_their_results_are_alike():
+    alike = {"one": "pause", "two": "error"}
+    results = {"a": alike, "b": {"one": "error", "two": "pause"}, "c": alike}
+    page = table.update(table.render(results), results)
+    assert page.splitlines()[2:] == ["| a<br>c | pause | error |", "| b | error | pause |"]
+    assert table.read(page) == results
+    page = table.update(page, {"a": {"one": "pause"}, "b": {"one": "error"}, "c": {"one": "error"}})
+    assert page.splitlines()[2:] == [
+        "| a | pause | error |",
+        "| b | error | pause |",
+        "| c | error | error |",
+    ]
