@@ -2,6 +2,20 @@
 
 The cluster returns to its state from before the test, not to the defaults. So what a fixture of a wider scope
 has set up stays.
+
+* Restored: `CONFIG SET` for the cluster, a node or a database; the change feed; ACL users; functions.
+* Cleared, whoever left them: loaded scripts, the slow log, `LATENCY`, `ACL LOG`, the statistics of `INFO`.
+* A `CLIENT PAUSE` is ended.
+* A blocked command, on a connection that the test opened, returns as if it had timed out.
+* A new subscriber or monitor is disconnected. The test must close it if its client reconnects, as the Clerk
+  does.
+* A node that is killed, stopped or paused runs again.
+* After a failed login that node restarts, so that failures never add up to a lockout.
+* If the test left other members, or other `settings` of the `LocalCluster`, a new, empty cluster starts at
+  the same addresses.
+
+Idle connections stay open, and sessions stay until they expire. Nothing is undone if the test gets
+`balsadb_cluster` only through `request.getfixturevalue`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,25 @@
 """Runs real programs through outages, and judges what they saw: `make outages`.
 
-The column `full` mounts file systems, so it needs `unshare -rm python -m outages`.
+    make outages                                                all columns; rewrites docs/outages.md
+    make outages NAMES="frozen restore"                         some columns
+    make outages NAMES="full --rows rq,proxy-rq --length long"  some cells
+    make outages NAMES="redis-frozen redis-killed redis-full"   the libraries on Redis, where some fail
+
+All rows share each outage of a three-node cluster. Each row runs two programs. The outage begins during a
+call of the first program, and before a call of the second program. To catch writes in flight, the followers
+are frozen 0.2 s before the fault. A busy worker finishes a task at those two moments instead. Tasks count
+their runs in files.
+
+An outage of 1.5 s is shorter than every client's timeout, and one of 45 s is longer than all but Celery's.
+One of 100 s also outlasts that timeout and a session. The time to restore and restart the nodes comes on
+top, and can exceed a timeout on a small machine.
+
+A call may take 3 s more than its timeouts, and 1 s between two attempts. If all nodes restart, redis-py
+without resend may also wait once for the set-up of its connection. CI runs the main rows with timeouts of 3 s
+and outages of 8 s, and does not judge durations.
+
+A run needs Linux with user namespaces, Node.js and an idle machine. The column `full` mounts file systems, so
+it needs `unshare -rm python -m outages`.
 """
 
 from __future__ import annotations
@@ -99,7 +118,9 @@ def tabulate(form: Form, columns: list[str], cells: list[Cell]) -> table.Table:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m outages", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="python -m outages", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("columns", nargs="*", default=list(COLUMNS), help=", ".join(ALL_COLUMNS))
     parser.add_argument("--short", action="store_true", help="short timeouts, one length, the main rows")
     parser.add_argument("--length", choices=FULL.lengths, help="only outages of this length")

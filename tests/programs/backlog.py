@@ -6,6 +6,17 @@
 `npm install bullmq ioredis` in a directory whose `node_modules` is in NODE_PATH.
 
 Each program gets a new cluster, which it finds through Sentinel. The backlog is copies of a real job.
+A worker runs a few hundred jobs. The leader is killed during each step, or right after the step if that ends
+quickly. A step that fails with a connection error is repeated. These are the steps:
+
+* Celery: a worker starts and requeues 1,000 messages of a dead one; `purge()`.
+* Dramatiq: maintenance requeues all jobs from a dead worker and drops as many dead letters; a worker starts;
+  `flush()`.
+* RQ: a worker starts, drops as many finished jobs as are queued, and requeues 1,000 of a dead one; `empty()`.
+* BullMQ: `retryJobs()`; a worker starts and requeues 1,000 stalled jobs; `drain()`; `clean()`;
+  `obliterate()`.
+
+The program prints the time of each step, and the peak memory of a node.
 The exit status is 1 if a command is refused, a count is wrong or the nodes' states differ.
 """
 

@@ -5,9 +5,13 @@
     .venv-programs/bin/python tests/programs/vanish.py --busy 600
 
 Three nodes run in network namespaces. Each program sends numbered tasks, and its worker notes which it has
-run. Each fault hits the leader, and a follower that the clients are connected to. A pause is the time that a
-call takes, or for which a task waits while its worker runs no other. Celery over `balsadb.redis` also waits
-for each result.
+run. A pause is the time that a call takes, or for which a task waits while its worker runs no other. Celery
+over `balsadb.redis` also waits for each result.
+
+Each program sends five tasks a second, with default settings. The programs are Celery and RQ, over
+`balsadb.redis` and through the proxy, and BullMQ and `redis-cli` through the proxy. The faults are a cut
+link, a frozen process, one-way packet loss and SIGKILL. Each lasts for 3 s, and hits the node with the most
+clients: 20 times while it leads, and 20 times while it follows. No pause may exceed 2 s.
 
 `--plain` runs Redis clients without a proxy instead. `--busy` causes no fault, but saturates the cluster and
 counts how often a connection leaves its node. The status is 1 if a task is lost, doubled or late, or a call

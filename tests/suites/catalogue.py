@@ -1,4 +1,13 @@
-"""The suites: their versions, what they need, and which of their tests want only a Redis or a cluster."""
+"""The suites: their versions, what they need, and which of their tests want only a Redis or a cluster.
+
+Tests of Sentinel, TLS, other modules, Unix sockets and other stores are excluded, as are pydocket's CLI and
+cron tests, and the tests of Redis Cluster outside redis-py's. django-redis runs with its default settings
+only. A suite's connections to other programs than the server under test are refused.
+
+BullMQ's own suite is not run, because some of its tests expect the speed of Redis. Two others rely on
+behavior that differs: `XADD MAXLEN ~` trims in blocks of 100 entries, and `SSCAN` can take several calls for
+a small set.
+"""
 
 from __future__ import annotations
 

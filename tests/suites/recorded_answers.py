@@ -4,6 +4,9 @@
 
 The folder is that of a checkout of valkey-search. Its `data_sets.py` is run, to make the documents. The
 status is 1 if an answer differs for none of the reasons below.
+
+The order of results matters only if the query sorts them. Numbers must agree to five digits, and any error
+matches any other error.
 """
 
 from __future__ import annotations

@@ -44,7 +44,8 @@ class Output(Protocol):
 WAITED_SECONDS: Final = 0.4
 """A client that ends its input after waiting this long has given up. One that half-closes does so at once."""
 HALF_CLOSED_SECONDS: Final = 30.0
-"""How long a read may go on after a half-close. Its node stops it sooner if it has other long reads."""
+"""How long a read may go on after a half-close. Its node stops it sooner if it has other long reads, but
+not while it has paused reading the client's pipeline, as it does after KEYS or a script."""
 DRAIN_SECONDS: Final = 4.0
 """How long a busy client may go on sending, when the proxy stops or has reached a restored cluster."""
 _PIECE_BYTES: Final = 64 * 1024

@@ -154,7 +154,10 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
 
     @InSteps
     def extend(self, seconds: float | timedelta) -> Steps[None]:
-        """Keep the job hidden until `seconds` from now; inside `with job:`, for at least that long."""
+        """Keep the job hidden until `seconds` from now; inside `with job:`, for at least that long.
+
+        Raises `UsageError` after `ack` or `retry`, as `with job:` does.
+        """
         return self._hide(milliseconds("seconds", seconds), may_shorten=not self._blocks)
 
     def _hide(self, duration_ms: int, may_shorten: bool) -> Steps[None]:

@@ -89,7 +89,7 @@ _generic.command(
 
 @_generic.command("TYPE", 2, "1.0.0", "readonly fast", "1:RO", "key", prefetch=Headers())
 def type_(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Return what a key holds: string, hash, list, set, zset, stream, or none."""
+    """Return what a key holds: string, hash, list, set, zset, stream, ReJSON-RL, or none."""
     record = space.header(argv[1])
     return NO_TYPE if record is None else type_of(record[VALUE])
 

@@ -1,4 +1,16 @@
-"""Parses the words and phrases of a query, and divides them as the index's tokenizer divides a document."""
+"""Parses the words and phrases of a query, and divides them as the index's tokenizer divides a document.
+
+A word or phrase with escaped punctuation also finds the same text without backslashes. That rule does not
+apply to a leading `-` or `.`, to a text that begins or ends with a stop word, or to patterns with `*` or `%`.
+A backslash before a non-ASCII character has no effect.
+
+"thé" is indexed although "the" is a stop word. Up to three such words in a phrase are optional, so the phrase
+"cafe a la creme" finds "café à la crème", and vice versa. If the list of stop words has a word with accents,
+that word is also dropped when it is spelled without them.
+
+In Chinese, Japanese and Korean, a stop word is dropped only where it stands alone. For SLOP within a run of
+such characters, each character counts as a word.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,9 @@
 A *header* is a record whose value is replaced by a small placeholder. It keeps the revision, expiry time,
 type and length, and for a collection the id, number and size of its pages.
 The header of a large value is read from the disk as it is (`kv.store.stubs`).
+
+Lengths are known without reading a large value. The exception is a hash with a single large field that has
+had a TTL of its own: HLEN, EXPIRE, PERSIST, OBJECT and MEMORY USAGE read that field.
 """
 
 from __future__ import annotations

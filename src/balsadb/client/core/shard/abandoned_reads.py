@@ -1,7 +1,12 @@
 """Stops the long reads that nobody waits for.
 
 A node stops a read when its connection closes. The other calls of that connection are then sent again, so it
-is closed only if their callers can't notice that.
+is closed only if their callers can't notice that. The connection stays open, and the read continues, while
+one of these is waiting for its reply:
+
+* an administrative command, `FT.CURSOR`, or a write with `sessions=False`;
+* a pipeline in which a write follows a read;
+* a write whose session is about to expire.
 """
 
 from __future__ import annotations

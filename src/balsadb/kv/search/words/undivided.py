@@ -1,6 +1,11 @@
 """Pairs the words of the Unicode tokenizer with the undivided words, which are those of the ASCII tokenizer.
 
 An index keeps both where they differ, so that it finds whatever the ASCII tokenizer would.
+
+An undivided word is a word as it stands between ASCII spaces and punctuation, such as "IT行业" or "한국어".
+Prefixes, suffixes, infixes and fuzzy words match these too, so `IT*` and `%한어%` find them. For the score,
+such a match is one more occurrence. SLOP is met if the distance is small enough in either divided or
+undivided words. Each distinct undivided word counts towards the limit on a document's words.
 """
 
 from __future__ import annotations
