@@ -3,8 +3,23 @@
     .venv-native/bin/python benchmarks/text.py
     .venv-native/bin/python benchmarks/text.py --million
 
-All times are CPU times of a system's own processes. The exit status is 1 if the answers are not comparable,
-or if a question is not quicker than in both SQLite and PostgreSQL.
+All times are CPU times of a system's own processes.
+
+* The text is 100,000 distinct passages of 1 KB from Debian 12's packages, in random order. A passage's tag is
+  its source. The sample depends on the packages' versions, so tables from different runs can differ in their
+  matches.
+* Queries fetch the ten best passages. A question is the union of seven words from one passage, without stop
+  words. A rare word occurs once or twice in the first 20,000 passages. Each figure is the median of five
+  rounds of 20 queries ± half their range, after one round to warm up. No question, word or phrase is asked
+  twice in these rounds.
+* Indexing stores batches of 200 passages durably into existing indexes. It includes background work and a
+  final checkpoint, as well as SQLite's `optimize`, PostgreSQL's `VACUUM ANALYZE` and tantivy's merges.
+* The peers stem English words, unlike BalsaDB also in a phrase, and do not count a ranked query's matches.
+  SQLite and PostgreSQL have 256 MiB of cache, like the node. PostgreSQL has a GIN index on a stored
+  `tsvector`. It ranks by `ts_rank`, and the others by BM25.
+
+The exit status is 1 if a tag's count or the newest ten are wrong, if the matches or the best ten differ too
+much between the systems, or if a question is not quicker than in both SQLite and PostgreSQL.
 """
 
 from __future__ import annotations

@@ -1,4 +1,13 @@
-"""Decides from the answers at home's addresses whether another cluster has replaced home."""
+"""Decides from the answers at home's addresses whether another cluster has replaced home.
+
+* If nobody answers, or a recovered home does, the shard serves.
+* If a cluster that was restored from this one, or from one of its ancestors, answers at more addresses than
+  home, the shard stops. But if that cluster was seen beside a majority of home, as a staging copy would be,
+  the shard serves until the copy has most addresses.
+* If an unrelated cluster answers, the shard serves, unless home has several addresses and that cluster has
+  them all.
+* If the old home answers at most addresses again, the shard serves again, with all its data.
+"""
 
 from __future__ import annotations
 

@@ -20,15 +20,28 @@ from balsadb.kv.protocol.limits import CURRENT, LEGACY
 PLAIN: Final = 1
 """Feature level 1: strings, transactions and sessions."""
 USERS: Final = 2
-"""Feature level 2: commands on behalf of ACL users. Not negotiated, but used as soon as a user exists."""
+"""Feature level 2: commands on behalf of ACL users. Not negotiated, but used as soon as a user exists.
+
+Until the first ACL SETUSER, a node writes what 0.1.0 reads: batch format 1 and state version 3. Each node
+announces in its hello which batch formats it reads (rule S4), and ACL SETUSER returns TRYAGAIN with the id of
+any member that can't read format 2. A member that is down can't be checked. If it returns with the older
+version, it stops at the first entry that involves users, and resumes from there once upgraded."""
 TYPES: Final = 3
 """Feature level 3: numbered databases and non-string types."""
 ROBUST: Final = 4
 """Feature level 4: everything that a command or script can observe, including a script's step count, depends
-only on the log."""
+only on the log.
+
+Verdicts add a payload to no-op entries, and two fields to state version 7. The messages `ApplyReport`,
+`KeyUses` and `SubscriberReport` need no new peer protocol, because they are sent only to nodes that have
+announced level 4. The stored commit index keeps its format. It never exceeds the applied index, and older
+versions still read it correctly as a lower bound."""
 TRANSPARENT: Final = 5
 """Feature level 5: a proxy needs no permissions beyond those of its clients, memory has more limits, a
-cluster can have shards, and there are JSON documents and search indexes."""
+cluster can have shards, and there are JSON documents and search indexes.
+
+Shards append a field to the state's metadata and to a backup's description, which only clusters with shards
+write."""
 LENIENT: Final = 6
 """Feature level 6: a script's garbage does not count towards its memory, and RESTORE reads newer JSON."""
 SOUND: Final = 7
