@@ -105,7 +105,10 @@ class Front(Generic[Text]):
         )
 
     def __reduce__(self) -> tuple[Callable[[], Self], tuple[()]]:
-        """Pickle the settings only, so that a spawned process gets an equivalent Clerk."""
+        """Pickle the settings only, so that a spawned process gets an equivalent Clerk.
+
+        The pickle contains the password.
+        """
         settings: dict[str, Any] = {
             "timeout": self.timeout,
             "options": self._options,

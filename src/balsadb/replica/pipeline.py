@@ -5,6 +5,8 @@ input needs a turn, which stages a round of that turn visits, and whether anothe
 
 A stage may have work that it can't do yet, such as writes while there is no leader. It is visited once in
 each turn, and again whenever entries were applied or Raft has answered a request.
+
+Code that gives the replica work from outside a turn must call `Driver.wake`.
 """
 
 from __future__ import annotations

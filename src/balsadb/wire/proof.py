@@ -13,6 +13,10 @@ first, because anyone can connect and must not obtain a proof for offline guessi
 
 The proofs don't protect later traffic. An attacker who can modify that traffic can wait for the handshake and
 then impersonate a peer; only TLS prevents that.
+
+Neither side acts on a message before it is authenticated, not even on a refusal, which could claim that the
+node was removed. A node without a secret and a node with one refuse each other, so the longer handshake needs
+no separate `PROTOCOL_VERSION`.
 """
 
 from __future__ import annotations

@@ -7,6 +7,21 @@ the checkers of the log, of leaders and of each node's invariants watch every st
 
 What the testers demand of indexes is translated: our log also holds entries of its own (a leader's first one,
 the names of the members), and commands that are handed in together share an entry.
+
+Other differences from the course's tests:
+
+* A checker that gives up fails the test instead of passing it. Half of all crashes are power losses, which
+  damage unsynced data.
+* Where the course requires that a command does not commit, no client may get an acknowledgement either.
+* Any server accepts commands and re-proposes those that were certainly lost. So a command that a partitioned
+  leader could not commit may be committed once under the next leader.
+* The key-value clients do not retry a write whose outcome is unknown, because without a session it could run
+  twice.
+* The limit on the log's size is 16 KiB instead of the course's 1,000 bytes, because our log uses whole
+  sectors, in segments of a quarter of the limit. The original allows eight times the limit (twice in one
+  scenario). Here all log files, including the preallocated one, may take twice the limit plus one segment.
+* A server that keeps up must never be sent a snapshot. In scenarios about lagging servers, snapshots must
+  really be installed.
 """
 
 from __future__ import annotations

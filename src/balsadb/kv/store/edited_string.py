@@ -2,6 +2,8 @@
 
 The changed pieces are kept beside the unchanged base. They are joined when something needs the whole string,
 at the latest for the next checkpoint, so the disk and most commands see only `bytes`.
+
+Whether a string has been joined differs between nodes, so no reply, charge or checksum may depend on it.
 """
 
 from __future__ import annotations

@@ -8,6 +8,9 @@ which differs between Pythons, builds and caches:
 * A local variable or a temporary can't be replaced, so each one counts as a copy of its own.
 
 Only variables are read: those of generated code, and those that `lua.runtime.holders` names.
+
+So the variables that the compiler generates, those marks and the sizes of pages are part of feature level 6;
+`tests/kv/commands/test_script_garbage.py` pins some sums.
 """
 
 from __future__ import annotations

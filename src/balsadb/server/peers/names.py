@@ -6,6 +6,8 @@ therefore known by name, and results are never cached.
 The system resolver blocks, for up to half a minute if no name server answers. Each lookup gets its own
 thread, so that it stalls neither the event loop nor the worker threads that read the disk. Concurrent lookups
 of one name share a thread.
+
+A stale DNS record is harmless, because the peer handshake names the node that the caller expects.
 """
 
 from __future__ import annotations

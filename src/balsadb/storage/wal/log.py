@@ -10,6 +10,9 @@ One write is in flight at a time (rule W3):
 `note_end` may run in worker threads at any time, concurrently with all others. After a failed write or sync
 all further reads and writes fail, because only recovery in a new process can tell what reached the disk
 (rule W4).
+
+Segments are not kept open for reading, because a log may have more segments than the process has file
+descriptors. `read` reopens the file on each call, so threads share none.
 """
 
 from __future__ import annotations

@@ -6,6 +6,10 @@ An undivided word is a word as it stands between ASCII spaces and punctuation, s
 Prefixes, suffixes, infixes and fuzzy words match these too, so `IT*` and `%한어%` find them. For the score,
 such a match is one more occurrence. SLOP is met if the distance is small enough in either divided or
 undivided words. Each distinct undivided word counts towards the limit on a document's words.
+
+An undivided word is a separate kind of term at the position of its first part. A marker term has the
+positions of the other parts, and subtracting the markers gives the distances in undivided words for `SLOP`.
+Neither adds to a text's length.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """The producer of the feeds workload: it pushes elements, publishes messages and changes tracked keys.
 
 Some of its transactions and scripts fail on purpose. Their partial effects must never become visible.
+
+When the faults stop, an element is added for each client that would block forever in a command such as
+`BLPOP`. None is added if one is already available, so a missed wakeup stalls the run and is detected.
 """
 
 from __future__ import annotations
