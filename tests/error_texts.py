@@ -40,7 +40,7 @@ def sent_errors(marked: bool = False) -> dict[str, set[str]]:
     found: dict[str, set[str]] = {}
     for path in sorted(SOURCE.rglob("*.py")):
         name = path.relative_to(SOURCE).as_posix()
-        if not name.startswith(NOT_SENT):
+        if not name.startswith(NOT_SENT) and (not marked or "by_node" in path.read_text()):
             for text in texts_of(path.read_text(), marked):
                 found.setdefault(text, set()).add(name)
     return found

@@ -52,7 +52,6 @@ def row(text):
     return f"{error_class.value}: | `{text.replace('|', chr(92) + '|')}` | |"
 
 
-@pytest.mark.slow
 def test_every_error_that_the_source_can_send_is_in_the_table():
     missing = [row(text) for text in sent_errors() if text not in ERRORS]
     assert missing == [], "add to docs/errors.md or tests/redis_errors.txt:\n" + "\n".join(missing)

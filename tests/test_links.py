@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ FENCED = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)(?:#([^)\s]*))?\)")
 
 
+@cache
 def anchors(page: Path) -> set[str]:
     """Return what leads to the headings of a page, as hosting sites name them."""
     headings = re.findall(r"^#+ (.*)", FENCED.sub("", page.read_text()), re.MULTILINE)
@@ -30,12 +32,16 @@ def test_links_lead_to_files_and_headings(page):
         assert not anchor or anchor in anchors(target), f"{name}#{anchor}"
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_modules_that_are_named_exist(page):
-    named = set(re.findall(r"`([\w/]+\.py)`", page.read_text()))
-    files = [
+@pytest.fixture(scope="module")
+def files():
+    return [
         path.as_posix() for part in ("src", "tests", "benchmarks") for path in (ROOT / part).rglob("*.py")
     ]
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+def test_modules_that_are_named_exist(page, files):
+    named = set(re.findall(r"`([\w/]+\.py)`", page.read_text()))
     assert {name for name in named if not any(file.endswith(f"/{name}") for file in files)} <= {
         "hatch_build.py"
     }

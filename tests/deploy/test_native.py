@@ -82,10 +82,8 @@ def test_a_checkout_runs_its_sources_and_an_installed_native_package_has_every_h
     assert is_compiled() is not in_checkout
 
 
-@pytest.mark.parametrize("name", HOT)
-def test_a_generator_expression_goes_where_a_list_will_do(name):
+def check_generator_expressions(tree: ast.Module) -> None:
     """The compiler makes lists of them: code that returned or kept one would have no iterator."""
-    tree = ast.parse((SOURCE / name).read_text())
     for parent in ast.walk(tree):
         for child in ast.iter_child_nodes(parent):
             if not isinstance(child, ast.GeneratorExp) or isinstance(parent, ast.Starred):
@@ -94,10 +92,8 @@ def test_a_generator_expression_goes_where_a_list_will_do(name):
             assert function in WALKS_THROUGH_ALL, f"line {child.lineno}: write a function that yields"
 
 
-@pytest.mark.parametrize("name", HOT)
-def test_the_types_of_a_named_tuple_are_imported_at_run_time(name):
-    """A compiled module evaluates them, and would fail at its import."""
-    tree = ast.parse((SOURCE / name).read_text())
+def check_named_tuples(tree: ast.Module) -> None:
+    """A compiled module evaluates their types, so these must be imported at run time."""
     guards = [
         one for one in tree.body if isinstance(one, ast.If) and ast.unparse(one.test) == "TYPE_CHECKING"
     ]
@@ -115,14 +111,13 @@ def attributes_of(function: ast.AST) -> list[tuple[int, int, str, bool]]:
     return sorted(
         (node.lineno, node.col_offset, node.attr, isinstance(node.ctx, ast.Load))
         for node in ast.walk(function)
-        if isinstance(node, ast.Attribute) and ast.unparse(node.value) == "self"
+        if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and node.value.id == "self"
     )
 
 
-@pytest.mark.parametrize("name", HOT)
-def test_what_was_set_to_none_is_not_read_in_the_same_function(name):
-    """The compiler takes it for certain that it is still None, whatever was called in between, and fails."""
-    for function in ast.walk(ast.parse((SOURCE / name).read_text())):
+def check_reads_after_none(tree: ast.Module) -> None:
+    """The compiler assumes that an attribute stays None, whatever was called since it was set."""
+    for function in ast.walk(tree):
         if not isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
             continue
         uses = attributes_of(function)
@@ -142,6 +137,15 @@ def test_what_was_set_to_none_is_not_read_in_the_same_function(name):
                     assert not (later and later[0][3]), (
                         f"line {later[0][0]}: {target.attr} was set to None before"
                     )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", HOT)
+def test_a_hot_module_avoids_what_the_compiler_gets_wrong(name):
+    tree = ast.parse((SOURCE / name).read_text())
+    check_generator_expressions(tree)
+    check_named_tuples(tree)
+    check_reads_after_none(tree)
 
 
 @pytest.mark.slow

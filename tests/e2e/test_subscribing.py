@@ -28,7 +28,8 @@ def ask(connection: redis.Connection, *words):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_subscriber_gets_no_message_from_before_it_connected(cluster, kind):
+def test_a_subscriber_gets_no_message_from_before_it_connected(shared_cluster, kind):
+    cluster = shared_cluster  # the pause breaks nothing
     leader = cluster.wait_leader()
     behind, publish = leader % 3 + 1, "SPUBLISH" if kind == "SSUBSCRIBE" else "PUBLISH"
     publisher = connect(cluster.servers[leader - 1])
