@@ -24,6 +24,8 @@ WORKERS ?= $(shell $(PYTHON) -c 'import os; print(min(os.cpu_count() + 1, 8))')
 PYTEST := -m pytest -q -rfE
 PARALLEL := $(PYTEST) -n $(WORKERS)
 QUICKLY := $(PARALLEL) --hypothesis-profile=quick
+# The tests of the first tier hardly wait, and each further worker would collect all tests again.
+FIRST := $(PYTEST) -n logical --maxprocesses=8 --hypothesis-profile=quick
 # CONTRIBUTING.md explains the markers.
 SHORT := not long and not alone
 USUAL := $(SHORT) and not promise and not extra
@@ -32,7 +34,7 @@ files = $(foreach path,$(wildcard $1/*),$(if $(wildcard $(path)/*),$(call files,
 define HELP
 make run        start three nodes and their dashboard
 make quick      lint, types and the fast tests, before each commit; ONLY=raft tests one folder
-make test       also real clusters, files of earlier releases and some seeds
+make test       the fast tests, one seed of every oracle, and a real cluster that loses its leader
 make ci         what a pull request must pass; needs root
 make test-all   everything that a release must pass; takes hours
 make sim        500 random simulated clusters; RUNS=n, SEED=n
@@ -90,12 +92,11 @@ run: $(READY)
 
 # Before every commit: lint, types and every fast test. ONLY=kv runs the fast tests of one folder, and nothing else.
 quick: $(if $(ONLY),,check) $(TEST)
-	$(BIN)/python $(PYTEST) -n logical --hypothesis-profile=quick -m '$(USUAL) and not slow' tests/$(ONLY)
+	$(BIN)/python $(FIRST) -m 'first and not oracle' tests/$(ONLY)
 
-# The fast tests plus real clusters, data of earlier releases and a few simulator seeds. The last lines list what
-# was skipped because a program is missing.
+# The fast tests and the oracles. The last lines list what was skipped because a program is missing.
 test: $(TEST)
-	$(BIN)/python $(QUICKLY) -m '$(USUAL)' -o cache_dir=$(VENV)/.test
+	$(BIN)/python $(FIRST) -m first -o cache_dir=$(VENV)/.test
 
 ci:
 	.ci/run
@@ -114,7 +115,7 @@ test-ecosystem:
 	@$(PYTHON) .ci/run_stages.py --resume build/test-ecosystem test-settings programs 'programs NAMES=--proxy' \
 		suites 'suites NAMES=--proxy'
 
-# The lines and branches that `make test` runs in its own processes, in build/coverage/. ONLY=raft for one folder.
+# The lines and branches that the fast and `slow` tests run in their own processes, in build/coverage/. ONLY=raft for one folder.
 coverage: $(TOOLS)
 	$(BIN)/python $(QUICKLY) -m '$(USUAL)' --timeout=600 --cov --cov-report=term --cov-report=html tests/$(ONLY)
 

@@ -16,13 +16,17 @@ KUBERNETES := tests/deploy/test_kubernetes.py
 # Finds the programs of .ci/install, and lets a test fail instead of skipping it if one is missing.
 EVERYTHING := PATH="$(CURDIR)/.venv-tools/bin:$$PATH" BALSADB_TEST_EVERYTHING=1
 
-.PHONY: test-rest test-promises test-crashes test-native test-without-linux test-properties test-long \
+.PHONY: test-rest test-usual test-promises test-crashes test-native test-without-linux test-properties test-long \
 	test-kubernetes test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
 	test-same-results test-last-release test-levels sim-kinds test-searches test-settings
 
-# The tests marked `extra`, and those that the last `make test` skipped for a missing program.
+# The short tests that `make test` leaves out, and those that its last run skipped for a missing program.
 test-rest: $(TOOLS)
 	$(BIN)/python $(QUICKLY) -m '$(SHORT) and not promise' -o cache_dir=$(VENV)/.test --rest
+
+# The fast and `slow` tests with all their seeds, for other platforms than that of CI.
+test-usual: $(TEST)
+	$(BIN)/python $(QUICKLY) -m '$(USUAL)' -o cache_dir=$(VENV)/.test-usual
 
 # A short run of each promise with real processes, and a sample of the planted bugs.
 test-promises: $(TOOLS)
@@ -32,12 +36,12 @@ test-promises: $(TOOLS)
 test-crashes: $(TEST)
 	$(BIN)/python $(PYTEST) -n logical -m 'long and not alone' $(CRASHES)
 
-# The COMPILED subset of `make test`, and the simulator, on the compiled package.
+# The COMPILED subset of `make test-usual`, and the simulator, on the compiled package.
 test-native: $(NATIVE_READY)
 	$(NATIVE)/bin/python $(QUICKLY) -m '$(USUAL)' $(COMPILED)
 	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
 
-# `make test` with Linux's own files and calls hidden, as a stand-in for macOS. The pytest plugin that comes
+# `make test-usual` with Linux's own files and calls hidden, as a stand-in for macOS. The pytest plugin that comes
 # with the extra `bench` can't be imported without them.
 test-without-linux: $(TEST)
 	PYTHONPATH="$(CURDIR)/tests/without_linux$${PYTHONPATH:+:$$PYTHONPATH}" \
@@ -65,7 +69,7 @@ test-native-long: $(NATIVE_READY)
 test-native-alone: $(NATIVE_READY)
 	$(NATIVE)/bin/python $(PYTEST) -m alone $(COMPILED)
 
-# `make test` on the newest supported Python, and on the oldest with the lowest versions of all libraries.
+# `make test-usual` on the newest supported Python, and on the oldest with the lowest versions of all libraries.
 test-newest-python test-oldest-libraries: $(TOOLS)
 	.ci/other-pythons $(BIN)/uv $(@:test-%=%)
 

@@ -19,6 +19,7 @@ from clocks import clock_of_pauses, redis_clock
 from failed_logs import FailedLogs
 from installed import LACKS, require_ability
 from real_redis import real_redis
+from tiers import first_tier
 
 __all__ = ["clock_of_pauses", "redis_clock"]
 
@@ -55,8 +56,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--rest",
         action="store_true",
-        help="run only the tests marked `extra`, and those that the last run skipped for lack of a program, "
-        "a package or root",
+        help="run only the tests that `make test` leaves out, and those that the last run skipped for lack "
+        "of a program, a package or root",
     )
 
 
@@ -83,9 +84,11 @@ def pytest_collection_finish() -> None:
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     items.sort(key=lambda item: item.nodeid.startswith(LAST))
+    for item in first_tier(items):
+        item.add_marker(pytest.mark.first)
     if config.getoption("--rest"):
         wanted = set(config.cache.get(LEFT_OUT, []))
-        items[:] = [item for item in items if item.nodeid in wanted or item.get_closest_marker("extra")]
+        items[:] = [item for item in items if item.nodeid in wanted or not item.get_closest_marker("first")]
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -1,4 +1,4 @@
-# Runs .ci/run, and `make test` on macOS, on every pull request and every push to main, and for a release.
+# Runs .ci/run, and `make test-usual` on macOS, on every pull request and every push to main, and for a release.
 name: ci
 
 on:
@@ -45,7 +45,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
-      - run: make test
+      - run: make test-usual
       - if: failure()
         uses: actions/upload-artifact@v6
         with:

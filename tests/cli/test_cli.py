@@ -52,6 +52,7 @@ COMMANDS += ["backup", "restore", "recover", "inspect", "sim", "transfer", "benc
 COMMANDS += ["member list", "member add", "member remove", "member replace"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", COMMANDS)
 def test_every_command_has_help_with_an_example(run, command):
     status, out, _ = run(*command.split(), "--help")
@@ -80,6 +81,7 @@ NEVER_BY_ACCIDENT = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", COMMANDS)
 def test_every_flag_is_also_a_variable_but_for_those_that_must_be_typed(run, command):
     _, out, _ = run(*command.split(), "--help")
@@ -108,6 +110,7 @@ def test_a_variable_means_the_same_to_all_commands_that_read_it():
     assert {variable: kinds for variable, kinds in meanings.items() if len(kinds) > 1} == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "status", "sentence"),
     [

@@ -227,6 +227,7 @@ def test_when_the_newest_backup_is_damaged_the_one_before_is_offered_and_not_tak
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "content", "status"),
     [

@@ -98,7 +98,7 @@ def test_this_version_can_make_one(tmp_path):
     assert inspect(str(unpack(tmp_path / "new", tmp_path))).sound
 
 
-@pytest.mark.slow
+@pytest.mark.oracle
 def test_a_data_directory_is_served_with_everything_that_was_in_it(fixture, tmp_path):
     expected = expected_of(fixture)
     data = unpack(fixture, tmp_path)

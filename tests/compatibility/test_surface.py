@@ -41,6 +41,7 @@ def today() -> list[str]:
     return surface.lines()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", LISTS)
 def test_all_that_a_release_had_is_served(version, today):
     assert not (found := breaks(promised(version), today)), "\n".join(found)

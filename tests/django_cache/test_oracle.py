@@ -106,7 +106,8 @@ FAULTS = move_leader, evict, overflow_tracking, close_connections, kill_leader, 
 @pytest.mark.slow
 @pytest.mark.extra
 @pytest.mark.parametrize(
-    ("rounds", "clock_seconds"), [(1, inf), pytest.param(8, CLOCK_SECONDS, marks=pytest.mark.alone)]
+    ("rounds", "clock_seconds"),
+    [pytest.param(1, inf, marks=pytest.mark.oracle), pytest.param(8, CLOCK_SECONDS, marks=pytest.mark.alone)],
 )
 def test_no_read_is_older_than_its_request(tmp_path, rounds, clock_seconds):
     """Beside other tests, only the reads that ask the cluster tell when a key has expired."""

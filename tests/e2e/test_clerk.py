@@ -89,6 +89,7 @@ def test_an_idle_asyncio_clerk_keeps_its_session_and_a_forgotten_one_loses_it(sh
     forgotten.close()
 
 
+@pytest.mark.oracle
 def test_a_killed_leader_costs_a_clerk_nothing_but_time(cluster):
     with BlockingClerk(cluster.servers, timeout=30) as clerk:
         for number in range(30):

@@ -22,6 +22,7 @@ SLOWEST_SECONDS = 1.0
 """Of the processor: no input of two kilobytes may take longer. The slowest ones take some milliseconds."""
 
 
+@pytest.mark.slow
 @targets
 def test_seeds_and_former_finds_hold(target):
     for data in [*target.seeds, *target.corpus()]:

@@ -107,6 +107,7 @@ def different(redis: Redis, seeds: range) -> Iterator[int]:
     yield from different(redis, seeds[middle:])
 
 
+@pytest.mark.oracle
 @pytest.mark.timeout(max(600, PROGRAMS // 10))
 @pytest.mark.parametrize("part", few(range(PARTS)))
 def test_random_programs_get_the_replies_of_redis(redis, part):

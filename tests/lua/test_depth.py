@@ -89,6 +89,7 @@ def with_little_room(function: Callable[[], Reply]) -> Reply:
         sys.setrecursionlimit(limit)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=pytest.mark.slow if "cases" in name else ()) for name in DEEP]
 )

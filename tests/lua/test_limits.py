@@ -163,6 +163,7 @@ def test_a_call_of_what_is_no_function_is_an_error_of_lua_everywhere(value, kind
     assert run(source) == [None, b"user_script:1: attempt to call local 'x' (a %b value)" % kind]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "text"),
     [

@@ -57,6 +57,7 @@ LONG_CALLS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("before", "call"), LONG_CALLS.values(), ids=LONG_CALLS)
 def test_a_long_library_call_can_be_suspended(before, call):
     host = Pausing()

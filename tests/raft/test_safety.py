@@ -227,14 +227,14 @@ class Chaos:
         cluster.oracle.log_matching(cluster.running())
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("block", few(range(15), 4))
-def test_nothing_unsafe_happens_and_the_cluster_recovers(block):
-    for seed in range(block * 20, block * 20 + 20):
-        chaos = Chaos(seed, TINY if seed % 2 else FAST)
+@pytest.mark.oracle
+@pytest.mark.parametrize("seed", few(range(0, 300, 20), 4))
+def test_nothing_unsafe_happens_and_the_cluster_recovers(seed):
+    for one in range(seed, seed + 20):
+        chaos = Chaos(one, TINY if one % 2 else FAST)
         try:
             chaos.run(1000)
             chaos.recover()
         except Exception as error:
-            error.add_note(f"seed {seed}")
+            error.add_note(f"seed {one}")
             raise

@@ -32,6 +32,7 @@ def test_the_manual_lists_what_has_no_effect_or_is_refused():
     ] == []
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 def test_clients_and_pools():
     outcomes = [clients.compare(seed) for seed in range(800)]

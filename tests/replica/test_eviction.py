@@ -64,6 +64,7 @@ def limited(policy, keys=100, **options):
     return rig
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", ["lru", "lfu"])
 @pytest.mark.parametrize("scope", ["allkeys", "volatile"])
 def test_keys_that_are_read_outlast_the_others(scope, policy):

@@ -112,6 +112,7 @@ def test_jobs_take_turns():
     assert 400 < rig.machine.observed.expired < 1_500
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "lines"),
     [

@@ -8,6 +8,7 @@ from balsadb.replica.requests.refusals import CLIENT_LEFT
 from replica.sizes_rig import SizesRig
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", [b"*=>[KNN 1 @v $q]", b"haus"])
 def test_retries_do_not_start_the_clusters_or_stems_again(query, monkeypatch):
     monkeypatch.setattr(preparation, "APPROXIMATE_MIN", 100)

@@ -112,6 +112,7 @@ def feed(stream: bytes, segment: int) -> tuple[CommandParser, list[list[bytes]]]
     return parser, [argv for piece in pieces for argv in parser.feed(piece)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("segment", SEGMENTS)
 @pytest.mark.parametrize(("stream", "error"), REFUSED.values(), ids=REFUSED.keys())
 def test_refused_with_the_words_of_redis_after_what_came_before(stream, error, segment):

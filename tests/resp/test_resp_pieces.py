@@ -24,6 +24,7 @@ REPLIES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("resp3", [False, True])
 @pytest.mark.parametrize("number", range(len(REPLIES)))
 def test_pieces_are_short_and_add_up_to_the_reply(number, resp3):
@@ -34,6 +35,7 @@ def test_pieces_are_short_and_add_up_to_the_reply(number, resp3):
     assert max(map(len, pieces)) <= PIECE_BYTES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("resp3", [False, True])
 @pytest.mark.parametrize(
     ("kind", "items"), [(list, MANY), (SetReply, MANY), (MapReply, PAIRS), (Pairs, PAIRS)]

@@ -49,6 +49,7 @@ def goes_at(cluster: LabCluster, key: str, node: NodeId, at_ms: int) -> None:
     assert ask(cluster, node, f"EXISTS {key}") == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("jump_ms", [-DAY_MS, -20_000, 20_000, DAY_MS])
 def test_a_key_goes_after_its_time_when_all_clocks_jump_and_the_leader_changes(jump_ms):
     with LabCluster(3) as cluster:
@@ -87,6 +88,7 @@ def test_leaders_with_other_clocks_go_on_with_the_same_time():
         goes_at(cluster, "k", leader, at_ms)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_ms", [DAY_MS, 0, -DAY_MS])
 def test_an_outage_of_all_nodes_counts_also_after_a_first_start_with_a_wrong_date(first_ms):
     with LabCluster(3) as cluster:

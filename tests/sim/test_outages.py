@@ -17,12 +17,14 @@ from balsadb.sim.runs import Kind, describe, run_seed
 from tiers import few
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("seed", [*few(range(40), 4), 1891])  # in 1891 a node exits after its outage
 def test_programs_are_told_the_truth_and_stay_with_their_cluster(seed):
     outcome, _ = run_seed(seed, draw_for_outages(seed))
     assert outcome.kind is Kind.PASSED, describe(outcome)
 
 
+@pytest.mark.slow
 def test_the_command_in_a_report_repeats_a_longer_run():
     plan = structs.replace(draw_for_outages(1), length=2)
     outcome, _ = run_seed(1, plan)

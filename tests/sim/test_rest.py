@@ -148,6 +148,7 @@ def test_a_pause_of_all_nodes_starts_no_election(election_ticks):
     assert [server.replica.node.core.state for server in cluster.servers] == roles
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [0, 1, *[pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 16)]]
 )

@@ -7,6 +7,7 @@ from balsadb.sim.runs import Kind, describe, run_seed
 from tiers import few
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("seed", few([2, 15, *range(20, 38)], 2))
 def test_a_database_moves_and_its_clients_follow(seed):
     outcome, world = run_seed(seed, draw_for_shards(seed))
@@ -27,6 +28,7 @@ def test_a_seed_decides_the_run():
     assert [group.trace_hash for group in first.groups()] == [group.trace_hash for group in second.groups()]
 
 
+@pytest.mark.slow
 def test_searches_equal_the_documents_across_a_split():
     outcome, world = run_seed(203, draw_for_searches(203))
     assert outcome.kind is Kind.PASSED, describe(outcome)
@@ -34,6 +36,7 @@ def test_searches_equal_the_documents_across_a_split():
     assert outcome.searches["searches checked"] > 0
 
 
+@pytest.mark.oracle
 @pytest.mark.extra
 @pytest.mark.parametrize("seed", few([26, 39, *range(100, 118)], 2))
 def test_a_database_is_spread_and_its_clients_follow(seed):
@@ -42,6 +45,7 @@ def test_a_database_is_spread_and_its_clients_follow(seed):
     assert len(world.children) == world.plan.spreads
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("seed", range(4))
 def test_a_lost_shard_starts_again_and_its_old_nodes_return(seed):
     outcome, world = run_seed(seed, draw_for_losses(seed))

@@ -25,6 +25,7 @@ def begin_to_send(lab: LabCluster, node: int) -> None:
     assert lab.wait(lambda: lab.servers[node]._received.offer is not None, 5_000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("moment_ms", [2, 10, 25])
 @pytest.mark.parametrize("power_loss", [False, True])
 def test_a_follower_that_ends_while_it_takes_a_state_is_sent_it_again(power_loss, moment_ms):

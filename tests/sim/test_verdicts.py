@@ -241,6 +241,7 @@ def test_what_was_acknowledged_before_a_restart_is_not_skipped_when_its_replay_r
         assert lab.all_have(b"a:,")
 
 
+@pytest.mark.slow
 def test_an_operator_skips_an_entry_by_a_majority():
     lab = Lab(3).__enter__()
     index = stuck(lab)
@@ -267,7 +268,7 @@ def test_an_operator_can_not_skip_what_a_living_node_has_applied():
 
 
 STEPS = [*range(40, 85), *range(40)]
-"""Events from the command to its answer; first one in the middle, for `make test`."""
+"""Events from the command to its answer; first one in the middle, for CI."""
 CRASHES = [(nodes, steps) for steps in STEPS for nodes in ((1,), (2,), (3,), (1, 2, 3))]
 
 
@@ -342,6 +343,7 @@ def test_a_copy_of_a_disputed_state_breaks_no_tie():
         assert lab.all_have(b"a:%d," % bad, DRIFTS)
 
 
+@pytest.mark.slow
 def test_a_trusted_leader_repairs_a_node_that_is_ahead_and_restarts_unnoticed():
     with Lab(5, snapshots=True) as lab:
         bad = lab.leader()

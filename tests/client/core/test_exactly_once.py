@@ -65,12 +65,12 @@ def wrong(world, calls, expired):
     return found
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("first", few(range(0, SEEDS, 40), 3))
-def test_nothing_is_lost_or_doubled_and_every_error_tells_the_truth(first):
-    for seed in range(first, first + 40):
-        world, calls, expired = play(seed)
-        assert wrong(world, calls, expired) == [], seed
+@pytest.mark.oracle
+@pytest.mark.parametrize("seed", few(range(0, SEEDS, 40), 3))
+def test_nothing_is_lost_or_doubled_and_every_error_tells_the_truth(seed):
+    for one in range(seed, seed + 40):
+        world, calls, expired = play(one)
+        assert wrong(world, calls, expired) == [], one
         assert all(call.done for call in calls.values())
 
 

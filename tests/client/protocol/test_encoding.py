@@ -34,6 +34,7 @@ def test_other_types_are_refused(word):
         encode("SET", "k", word)
 
 
+@pytest.mark.slow
 def test_what_would_make_the_server_close_the_connection_is_refused_before_it_is_sent():
     encode("SET", "k", bytes(ARGUMENT_BYTES_MAX))
     with pytest.raises(UsageError, match="has at most 134,217,728 bytes"):

@@ -14,6 +14,7 @@ from mutants.planting import Edit, planted
 from tiers import few
 
 SEEDS = 64
+BLOCK = 8
 HUNTED_SEEDS = 600
 BUGS = {
     "a block acknowledges a job that it has returned": (
@@ -45,12 +46,13 @@ FAULTS_OF_0_5_0 = [
 ]
 
 
+@pytest.mark.oracle
 @pytest.mark.extra
-@pytest.mark.parametrize("first", few(range(0, 10 * SEEDS, SEEDS)))
-def test_the_recipes_agree_with_their_models(first):
-    for seed in range(first, first + SEEDS):
-        world, error = run_seed(seed)
-        assert error is None, report(seed, world, error)
+@pytest.mark.parametrize("seed", few(range(0, 10 * SEEDS, BLOCK), SEEDS // BLOCK))
+def test_the_recipes_agree_with_their_models(seed):
+    for one in range(seed, seed + BLOCK):
+        world, error = run_seed(one)
+        assert error is None, report(one, world, error)
 
 
 def test_a_seed_determines_its_run():

@@ -1,6 +1,6 @@
 """A live import meets every fault at every step, and never ends with 0 while data is missing.
 
-After the fault is over, the same command with `--continue` brings everything. `make test` runs each fault at
+After the fault is over, the same command with `--continue` brings everything. CI runs each fault at
 one step; the whole table is `long`.
 """
 

@@ -79,7 +79,7 @@ SHORT = {
     ("export", "SIGKILL", 5),
     ("export", "some keys are refused", 1),
 }
-"""The rows of `make test`."""
+"""The rows that CI tries."""
 ROWS = [
     pytest.param(kind, name, step, marks=() if (kind, name, step) in SHORT else pytest.mark.long)
     for kind, steps in STEPS.items()

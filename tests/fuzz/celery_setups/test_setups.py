@@ -30,6 +30,7 @@ def test_the_seeds_stand_for_what_they_were_chosen_for():
     assert second.idle_fault.startswith("restart")
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 @pytest.mark.extra
 @pytest.mark.usefixtures("celery")

@@ -28,6 +28,7 @@ COVERING_SEEDS = 20
 COVERING_CALLS = 2_000
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", few(range(100), 4))
 def test_a_seed_finds_nothing(seed):

@@ -66,17 +66,21 @@ class Levels:
     def run_seed(self, seed: int) -> None:
         """Raises Regression."""
         rng = random.Random(f"levels {seed}")
-        generator = CommandGenerator(rng, (0, 1))
-        self._limit(LIMITS, SMALL_STEPS)
-        for request in _random_requests(rng, generator):
-            if all(self._is_known(word) for argv in request for word in argv if len(word) < 64):
-                generator.learn(request[0], self.send(request))
+        self.send_random(rng)
         self._limit(CURRENT, SCRIPT_STEPS)
         for argv in large_commands(rng):
             self.send([argv])
         for name in rng.sample(list(GARBAGE), 3):
             self.send_garbage(name, SMALL_MEMORY, rng)
         self.send_garbage(rng.choice(("appending", "replies", "dropped replies")), SCRIPT_MEMORY, rng)
+
+    def send_random(self, rng: random.Random) -> None:
+        """Send random requests under small limits."""
+        generator = CommandGenerator(rng, (0, 1))
+        self._limit(LIMITS, SMALL_STEPS)
+        for request in _random_requests(rng, generator):
+            if all(self._is_known(word) for argv in request for word in argv if len(word) < 64):
+                generator.learn(request[0], self.send(request))
 
     def _limit(self, limits: Limits, steps: int) -> None:
         self._both([[CONFIG_SET, b"script-max-steps", b"%d" % steps]])

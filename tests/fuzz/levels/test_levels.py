@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 
 from balsadb.kv.protocol.features import NEWEST, ROBUST, TRANSPARENT
@@ -10,6 +12,11 @@ from fuzz.levels.comparison import Levels, Regression
 
 CLOCK = [b"EVAL", b"return os.clock() > 0 and redis.pcall('JSON.GET', 'k') and 1 or 2", b"0"]
 """Succeeds at levels 4 and 5, with different replies."""
+
+
+@pytest.mark.oracle
+def test_the_newest_level_repeats_random_commands_of_the_last_one():
+    Levels(max(OLDER), NEWEST).send_random(random.Random(0))
 
 
 @pytest.mark.extra

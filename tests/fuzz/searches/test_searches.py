@@ -9,6 +9,12 @@ from fuzz.commands.seeds import describe
 from fuzz.searches.campaign import run_seed
 
 
+@pytest.mark.oracle
+def test_searches_equal_the_model():
+    result = run_seed(40)
+    assert result.error is None, describe(40, result, "searches")
+
+
 @pytest.mark.extra
 def test_searches_equal_the_model_in_every_situation():
     counts = Counter()

@@ -12,6 +12,12 @@ from installed import find
 CROSSINGS_MIN = 3
 
 
+@pytest.mark.oracle
+def test_keys_that_grow_and_shrink_stay_sound():
+    result = run_seed(100)
+    assert result.error is None, describe(100, result, "sizes")
+
+
 @pytest.mark.extra
 def test_keys_cross_every_threshold_and_stay_sound():
     expected = [*EVENTS, *(f"{name}, {way}" for name in THRESHOLDS for way in ("up", "down"))]

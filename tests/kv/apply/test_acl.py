@@ -79,6 +79,7 @@ def test_a_new_user_may_do_nothing(ruled):
     assert ruled.read("GET a") is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(name.decode() for name in {**LOGGED, **READS} if name.isupper()))
 def test_nothing_at_all_runs_for_a_user_without_rights(ruled, name):
     """What a client can't send is among it: no user may do what is not known to be allowed."""

@@ -82,6 +82,7 @@ def test_a_long_pattern_of_a_script_is_not_cached():
         assert patterns._read.cache_info().currsize == cached
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", AGREED)
 @pytest.mark.parametrize(
     "command", ["EXPIRE {} 100", "HSETNX {} other v", "RENAME {0} to{0}", "COPY {0} to{0}"]
@@ -110,6 +111,7 @@ def test_an_element_is_moved_as_a_whole_or_not_at_all_when_its_budget_is_too_sma
     assert (fed.read("LLEN from"), fed.read("LLEN to")) == (1, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", AGREED)
 @pytest.mark.parametrize("command", ["HEXPIRE h 1000", "HPERSIST h"])
 def test_values_of_fields_count_when_their_deadlines_change_from_level_4_on(command, level):

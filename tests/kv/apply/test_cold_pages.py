@@ -36,6 +36,7 @@ def base() -> MemoryBackend:
     return base
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     [

@@ -275,6 +275,7 @@ def test_a_blocking_read_publishes_the_consumer_that_it_creates(fed):
     assert told(fed, read) == []
 
 
+@pytest.mark.slow
 def test_every_write_publishes_events_and_names_the_keys_that_it_creates_or_deletes():
     """Calls are generated from the command table, so a new command is covered without being listed."""
     quiet = {name for name, command in COMMANDS.items() if command.kind is Kind.WRITE} - SILENT

@@ -66,6 +66,7 @@ def move_checkpoints(machine: StateMachine, rng: random.Random, stored: list) ->
         stored.append(checkpoint)
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("cache_bytes", [1, 50_000, 1 << 24])
 @pytest.mark.parametrize("seed", range(2))
 def test_a_view_answers_as_the_state_did_when_it_was_opened(seed, cache_bytes):

@@ -37,6 +37,7 @@ def filled(level: int) -> Machine:
     return machine
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "question", "left"),
     [
@@ -83,6 +84,7 @@ def test_loaded_scripts_make_room(monkeypatch):
     assert new.do([b"SCRIPT", b"EXISTS", *loaded]) == [0, 1, 1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "count"),
     [("HSCAN h 0", 2_000), ("ZSCAN z 0 MATCH m000*", 18), ("SSCAN s 0", 0), ("SCAN 0 TYPE list", 1)],

@@ -151,6 +151,7 @@ def test_a_damaged_payload_changes_nothing(fed):
     assert fed.read("GET k") == b"v"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("payload", [*(text for text, _, _ in PAYLOADS.values()), STREAM])
 def test_nonsense_with_a_right_checksum_is_refused_or_is_a_value(fed, payload):
     chance = random.Random(payload)

@@ -133,6 +133,7 @@ def test_cycles_are_freed_although_the_node_froze_them(name, slices):
         tracemalloc.stop()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [*BODIES][:6])
 def test_cycles_that_have_outlived_a_slice_are_freed_while_the_script_runs(name):
     text = f"{BIG} local n = 0 for i = 1, 80 do n = n + (function() {BODIES[name]} end)() end return n"

@@ -40,6 +40,7 @@ def restart(fed: Fed) -> None:
     fed.machine = StateMachine([1, 2, 3], base, decode_metadata(base.data), cache_bytes_max=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ADD)
 @pytest.mark.parametrize("level", AGREED)
 def test_few_large_elements_among_many_small_ones_count(kind, level):

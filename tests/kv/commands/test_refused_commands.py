@@ -157,6 +157,7 @@ def heavy() -> Upgraded:
     return ours
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     [

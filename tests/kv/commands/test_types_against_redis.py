@@ -399,6 +399,7 @@ def compare(redis: Redis, argv: list[bytes], reply: Reply, theirs: Any) -> None:
     assert agree(redis, argv, mine, theirs), (argv, mine, theirs)
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("seed", few(SEEDS, 2))
 def test_random_commands_get_the_replies_of_redis(redis: Redis, seed: int) -> None:  # noqa: F811
     grammar = (
@@ -419,6 +420,7 @@ def test_random_commands_get_the_replies_of_redis(redis: Redis, seed: int) -> No
         done += len(commands)
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("seed", few(SEEDS, 2))
 def test_random_transactions_get_the_replies_of_redis(redis: Redis, seed: int) -> None:  # noqa: F811
     """Of all types, and with commands that wait elsewhere."""

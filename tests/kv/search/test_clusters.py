@@ -68,6 +68,7 @@ def command(point):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("metric", "budget"), [("L2", 2**30), ("COSINE", 150_000), ("IP", 80_000), ("L2", 0)]
 )
@@ -190,6 +191,7 @@ def test_a_block_that_was_begun_below_level_6_is_not_saved():
     assert ask(fed, NEAREST, vectors[0]) == best(vectors, vectors[0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["metric", "header", "block"])
 def test_a_file_of_another_kind_is_ignored(change):
     files = Files()

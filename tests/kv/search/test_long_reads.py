@@ -139,6 +139,7 @@ def test_a_page_that_is_read_twice_at_once_can_still_be_repeated(fed):
     assert finish(begin(fed, command), begin(fed, command)) == [fed.read(command)] * 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("timeout", [0, 1])
 @pytest.mark.parametrize("command", ["FT.SEARCH i * SORTBY n DESC", "FT.AGGREGATE i * SORTBY 2 @n DESC"])
 def test_a_timeout_never_shortens_an_answer(fed, command, timeout):
@@ -150,6 +151,7 @@ def test_a_timeout_never_shortens_an_answer(fed, command, timeout):
     assert reply[0] == COUNT
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     [
@@ -235,6 +237,7 @@ def test_a_search_without_numpy_runs_in_steps_and_reserves_its_memory(monkeypatc
     assert meter.reserved - before > 8 * 20_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("resp3", [False, True])
 @pytest.mark.parametrize("more", ["", "SORTBY 2 @n DESC", "WITHCURSOR COUNT 9999"])
 def test_a_streamed_aggregation_equals_a_whole_one(fed, more, resp3):
@@ -243,6 +246,7 @@ def test_a_streamed_aggregation_equals_a_whole_one(fed, more, resp3):
     assert b"".join(encode_pieces(streamed, resp3)) == encode_reply(fed.machine.read(command), resp3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("more", "size", "streamed_bytes"),
     [("", 20_000, 0), ("", 20_000, 1), ("", 1, 1), ("WITHCURSOR COUNT 1", 20_000, 0)],

@@ -144,6 +144,7 @@ class Library(Fed):
         )
 
 
+@pytest.mark.slow
 def test_postings_equal_the_documents_between_all_steps(monkeypatch):
     monkeypatch.setattr("balsadb.kv.search.upkeep._MAINTENANCE_FACTOR", 0)
     library = Library()
@@ -159,6 +160,7 @@ def test_postings_equal_the_documents_between_all_steps(monkeypatch):
     library.check_nothing_is_left_without_documents()
 
 
+@pytest.mark.slow
 def test_endless_updates_take_bounded_space_without_any_background_step():
     library = Library(limits=dataclasses.replace(TINY, step_work=STEP_WORK))
     for number in range(1_000):

@@ -70,6 +70,7 @@ def keys_read(monkeypatch):
     return keys
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("language", LANGUAGES)
 @pytest.mark.parametrize(("level", "tokenizer"), [(5, ASCII), (6, UNICODE)])
 def test_every_language_equals_brute_force(monkeypatch, language, level, tokenizer):

@@ -136,6 +136,7 @@ def query_for(rng, text):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *[pytest.param(n, marks=pytest.mark.long) for n in range(1, 6)]])
 def test_a_new_index_finds_what_an_old_one_does(seed):
     rng = random.Random(seed)

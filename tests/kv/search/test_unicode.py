@@ -127,6 +127,7 @@ CASES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("query", "options", "found"), CASES)
 def test_a_query_finds_its_words(texts, query, options, found):
     assert find(texts, query, options) == found
@@ -142,6 +143,7 @@ def test_an_expansion_that_is_too_large_to_list_finds_the_same(texts, monkeypatc
     assert [(query, options, find(texts, query, options)) for query, options, _ in CASES] == CASES
 
 
+@pytest.mark.slow
 def test_a_chinese_book_has_more_words_than_a_document_may_have_values(fed, monkeypatch):
     letters = [chr(0x4E00 + n) for n in range(370)]
     book = "".join(one + other for one in letters[:185] for other in letters[185:])
@@ -178,6 +180,7 @@ def test_chinese_is_a_language_from_level_6_on(fed):
     assert "'chinese' is unknown" in refused
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", [0, 1])
 def test_the_steps_of_the_manual_change_the_tokenizer_without_a_gap(way):
     manual = (Path(__file__).parents[3] / "docs/search-reference.md").read_text()

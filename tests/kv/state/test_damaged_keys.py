@@ -103,6 +103,7 @@ def test_a_copy_that_replaces_its_source_frees_the_pages():
     keys.assert_sound()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("deleted", ["a", "b"])
 def test_keys_with_one_id_and_different_pages_never_collide(kind, deleted):
@@ -119,6 +120,7 @@ def test_keys_with_one_id_and_different_pages_never_collide(kind, deleted):
     keys.assert_sound()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("order", ["ab", "ba"])
 @pytest.mark.parametrize("size", [300, 500])

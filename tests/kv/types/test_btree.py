@@ -49,6 +49,7 @@ def check(space, collection, which=0):
     assert pages == collection.pages == space.databases.pages[0]
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_keyed_tree_is_a_sorted_dict(seed):
@@ -83,6 +84,7 @@ def test_keyed_tree_is_a_sorted_dict(seed):
     assert isinstance(collection.roots[0], Leaf)
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("seed", range(4))
 def test_list_tree_is_a_list(seed):
     rng = random.Random(seed)

@@ -15,6 +15,7 @@ def rigs():
         yield rigs
 
 
+@pytest.mark.oracle
 @pytest.mark.extra
 @pytest.mark.parametrize("seed", few(range(1, 7), 2))
 def test_the_proxy_cannot_be_told_from_a_node(rigs, seed):

@@ -217,6 +217,7 @@ DAMAGES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", DAMAGES)
 def test_damage_is_found_where_a_start_finds_it_and_told_in_the_same_words(node, what):
     DAMAGES[what](node)

@@ -45,6 +45,7 @@ def lost(judgement, cluster):
     ]
 
 
+@pytest.mark.oracle
 @pytest.mark.extra
 @pytest.mark.slow
 def test_whatever_is_lost_a_recovery_keeps_what_it_promises_to_keep():

@@ -340,6 +340,7 @@ def test_a_process_that_ends_at_any_operation_of_a_compaction_finds_all_of_its_l
     assert count > 60
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("keep_names", [False, True])
 @pytest.mark.parametrize("share", [0.0, 0.5, 1.0])
 def test_a_power_loss_at_any_operation_of_a_compaction_leaves_no_gap(share, keep_names):

@@ -82,6 +82,7 @@ def _executed(log, new):
     return write
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("keep_names", [False, True])
 @pytest.mark.parametrize("share", [0.0, 0.5, 0.9, 1.0])
 def test_a_power_loss_at_any_operation_takes_nothing_that_was_acknowledged(share, keep_names):
