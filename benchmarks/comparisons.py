@@ -22,7 +22,7 @@ from loads import KEYS, PATIENCE_SECONDS, VALUE_BYTES, Result, fill
 from programs import Tasks
 from report import ETCD, OURS, REDIS, VALKEY, Cell, Measurement
 from systems import Etcd, Ours, Redis, Valkey
-from tables import Runs, figures, markdown, ratios
+from tables import Runs, figures, markdown, ratios, roughly, table
 from throughput import Bench, EtcdClusterBench, OursBench, RedisBench, ValkeyBench
 
 PUT = "put"
@@ -145,9 +145,9 @@ def show_rates(rates: Runs) -> str:
 
 def show_headline(rates: Runs) -> str:
     """Return the README's table."""
-    rates = _comparable(rates)
-    cells = {key: cell for key, cell in figures(rates).items() if key[1] in (PLAIN, COMPILED)}
-    return markdown("op/s", cells | ratios(rates, COMPILED, ETCD) | ratios(rates, COMPILED, VALKEY))
+    rows = [row for row in ROWS if CELLS[row].operation != PUT and not row.endswith(LEASES)]
+    shown = [(row, column) for row in rows for column in (PLAIN, COMPILED, VALKEY, ETCD)]
+    return table("op/s", {key: rates[key] for key in shown if key in rates}, roughly)
 
 
 def measure_applying(experiment: Experiment) -> None:

@@ -12,7 +12,7 @@ from harness import BenchError, say
 from lan import Lan
 from report import REDIS
 from systems import Redis
-from tables import Runs, figures, markdown, ratios
+from tables import Runs, figures, markdown, ratios, roughly, table
 
 SITE = Path(__file__).with_name("django_site.py")
 STOCK = "Django's Redis backend"
@@ -94,4 +94,4 @@ def show_headline(runs: Runs) -> str:
     shown = {
         (row, build): runs[row, build] for row in rows for build in (PLAIN, COMPILED) if (row, build) in runs
     }
-    return show_pages("Django pages/s", shown | {(row, REDIS): runs[STOCK, REDIS] for row in rows})
+    return table("Django pages/s", shown | {(row, REDIS): runs[STOCK, REDIS] for row in rows}, roughly)

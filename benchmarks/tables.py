@@ -20,8 +20,8 @@ Runs = dict[tuple[str, str], list[float]]
 Cells = dict[tuple[str, str], str]
 
 
-def _rounded(value: float) -> str:
-    rounded = float(f"{value:.3g}")
+def _rounded(value: float, digits: int = 3) -> str:
+    rounded = float(f"{value:.{digits}g}")
     return f"{rounded:,.0f}" if rounded >= 100 else f"{rounded:g}"
 
 
@@ -37,6 +37,11 @@ def mean_and_error(runs: Sequence[float]) -> str:
     if len(runs) == 1:
         return _rounded(runs[0])
     return _with_error(statistics.mean(runs), statistics.stdev(runs) / math.sqrt(len(runs)))
+
+
+def roughly(runs: Sequence[float]) -> str:
+    """Return the mean with two significant digits."""
+    return _rounded(statistics.mean(runs), 2)
 
 
 def median_and_range(runs: Sequence[float]) -> str:

@@ -8,7 +8,7 @@ import pytest
 import page
 from harness import BenchError
 from spreading import Tables
-from tables import PAGE, README, median_and_range, ratios, table, written
+from tables import PAGE, README, median_and_range, ratios, roughly, table, written
 
 
 def test_a_figure_is_a_mean_with_its_standard_error_and_a_missing_one_is_blank():
@@ -23,6 +23,10 @@ def test_a_figure_is_a_mean_with_its_standard_error_and_a_missing_one_is_blank()
         "| SET | 12,300 ± 1,300 | 0.50 ± 0.01 |",
         "| GET | 99.9 |  |",
     ]
+
+
+def test_a_headline_has_two_digits():
+    assert [roughly(runs) for runs in ([13_000.0, 14_200.0], [558.0], [84.9])] == ["14,000", "560", "85"]
 
 
 def test_a_median_has_half_its_range():

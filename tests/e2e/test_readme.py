@@ -30,7 +30,7 @@ pytestmark = pytest.mark.extra
 ROOT = Path(__file__).parents[2]
 TEXT = (ROOT / "README.md").read_text()
 RUN, TEST, INSTALL, SERVE, FIRST_GET, JOIN_TWO, JOIN_THREE, SECRETS, NODE, EXPORT, *CLIENTS = steps(TEXT)
-PROGRAMS = [block for block in read(TEXT) if isinstance(block, Block) and block.language == "python"]
+(COUNTER,) = [block for block in read(TEXT) if isinstance(block, Block) and block.language == "python"]
 (DASHBOARD,) = re.findall(r"http://[\d.:]+/", RUN.command)
 CLONED = (".ci", "Makefile", "README.md", "hatch_build.py", "pyproject.toml", "src")
 """What it takes of a clone to install and run it."""
@@ -157,13 +157,22 @@ def machine(variables) -> Iterator[Callable[[Path, dict[str, str]], Terminals]]:
         yield lambda *how: stack.enter_context(contextlib.closing(Terminals(place, *how)))
 
 
-def test_make_run_sets_up_a_fresh_clone_and_gives_three_nodes_and_the_dashboard(tmp_path, machine, variables):
+def test_make_run_sets_up_a_fresh_clone_whose_three_nodes_outlive_their_leader(tmp_path, machine, variables):
     require("make")
     user = machine(clone(tmp_path / "clone"), variables | {"TMPDIR": str(tmp_path)})
     demo = user.start(RUN.command)
-    assert DASHBOARD in user.wait_for(demo, " leads\n")
+    introduction = user.wait_for(demo, " leads\n")
+    assert DASHBOARD in introduction
     assert "<title>BalsaDB" in user.fetch(DASHBOARD)
     assert user.fetch(*(f"http://127.0.0.1:{port}/readyz" for port in (9001, 9002, 9003))) == "ready\n" * 3
+
+    (tmp_path / "count.py").write_text("\n".join(COUNTER.lines))
+    counter = user.start(f".venv/bin/python -u {tmp_path / 'count.py'}")
+    user.wait_for(counter, "1\n2\n")
+    user.type(re.search(r"kill -9 \d+", introduction)[0])
+    before = user.wait_for(counter, "\n").split()
+    counted = user.wait_for(counter, f"\n{len(before) + 3}\n").split()
+    assert counted == [str(number) for number in range(1, len(counted) + 1)]
     user.interrupt(demo)
     user.wait_for(demo, "stopping")
 
@@ -187,13 +196,8 @@ def test_three_lines_lead_to_the_first_get_and_two_more_to_a_cluster(tmp_path, m
     for joining in [user.start(step.command) for step in (JOIN_TWO, JOIN_THREE)]:
         user.wait_for(joining, "voters=1,2,3 cluster_id")
 
-    for program in PROGRAMS:
-        said = user.type(f"python - <<'END'\n{chr(10).join(program.lines)}\nEND")
-        for wanted in re.findall(r"print\(.*  # (.*)", "\n".join(program.lines)):
-            assert said.strip() == wanted
-
     assert user.interrupt(first) == 0
-    assert user.type("balsadb get greeting") == "hello world\n"
+    assert user.type("balsadb get greeting") == "hello\n"
 
 
 def test_three_machines_serve_a_client_that_logs_in_and_can_be_backed_up_and_watched(tmp_path, installed):
