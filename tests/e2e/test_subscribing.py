@@ -1,4 +1,4 @@
-"""Where a subscription begins, at a node that is behind."""
+"""Where a subscription begins, at a node that is behind, and when it no longer counts."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import pytest
 import redis
 
 from balsadb.util.address import parse_address
+from kit.waiting import wait_until
 
 KINDS = ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"]
 
@@ -45,4 +46,20 @@ def test_a_subscriber_gets_no_message_from_before_it_connected(shared_cluster, k
     ask(publisher, publish, "news", "new")
     assert subscriber.read_response()[-1] == b"new"
     publisher.disconnect()
+    subscriber.disconnect()
+
+
+@pytest.mark.alone
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_the_subscribers_of_a_node_that_has_exited_count_no_longer(cluster, end):
+    """socket.io waits for an answer from each subscriber, and one that has moved would count twice."""
+    leader = cluster.wait_leader()
+    subscriber, other = connect(cluster.servers[leader - 1]), connect(cluster.servers[leader % 3])
+    ask(subscriber, "SUBSCRIBE", "news")
+    wait_until(lambda: ask(other, "PUBSUB", "NUMSUB", "news")[1] == 1)
+    began = time.monotonic()
+    getattr(cluster, end)(leader)
+    wait_until(lambda: ask(other, "PUBSUB", "NUMSUB", "news")[1] == 0)
+    assert time.monotonic() - began < 2
+    other.disconnect()
     subscriber.disconnect()

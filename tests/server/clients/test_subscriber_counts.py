@@ -97,6 +97,14 @@ def test_the_subscribers_of_a_silent_node_drop_out_and_return_with_it(nodes):
     assert nodes.publish(b"news") == 1
 
 
+def test_the_subscribers_of_a_node_whose_connection_closed_return_if_it_is_alive(nodes):
+    nodes.subscribe(2, b"news")
+    nodes.counts[1].forget(2)
+    assert nodes.publish(b"news") == 0
+    nodes.step(REPORT_STEPS + 1)
+    assert nodes.publish(b"news") == 1
+
+
 def test_a_lost_report_is_made_up_for(nodes):
     client = nodes.subscribe(2, b"old")
     nodes.silent.add(2)

@@ -363,9 +363,10 @@ class Peers:
         return "info" if is_between_parent_and_child(self._shards(), refusal) else "warning"
 
     def lost(self, node: NodeId) -> None:
-        """Tell the replica that the last connection from `node` closed, for fast failover (rule M3)."""
+        """Report that the last connection from `node` has closed, for fast failover (rule M3)."""
         if not self._stopping:
             self.driver.replica.peer_lost(node)
+            self.driver.on_peer_lost(node)
             self.driver.wake()
 
     # ----------------------------------------------------------------- dialling

@@ -84,6 +84,8 @@ class Driver:
         self.ticker = Ticker(replica, loop, self.wake, self.log.note_end)
         self.on_subscribers: Callable[[SubscriberReport], None] = _ignore
         """Called with each report of another node's subscribers."""
+        self.on_peer_lost: Callable[[NodeId], None] = _ignore
+        """Called when the last connection from another node has closed."""
         self.on_touched: Callable[[Sequence[Touched]], None] = _ignore
         """Called with the key changes for client-side caching, after `Clients.finished`."""
         self.on_configuration: Callable[[], None] = _ignore

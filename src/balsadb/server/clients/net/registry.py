@@ -111,6 +111,7 @@ class ClientRegistry:
             "reporting subscribers", STEP_SECONDS, self.subscribers.step, self.subscribers.is_settled
         )
         driver.on_subscribers = self.subscribers.take
+        driver.on_peer_lost = self.subscribers.forget
         self.tracking = Tracking(self._push, self._find, self._may_see, self.replica.track, self._push)
         driver.on_touched = self.tracking.tell
         self.monitors = Monitors(self._push, self._may_hear, self.may_run, clock.wall_us)

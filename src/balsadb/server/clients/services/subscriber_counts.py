@@ -100,7 +100,7 @@ class SubscriberCounts:
         for peer, sender in list(self._senders.items()):
             sender.silent_steps += 1
             if sender.silent_steps > SILENT_STEPS_MAX:
-                self._forget(peer)
+                self.forget(peer)
         known, self._receivers = self._receivers, {}
         for peer in self._peers():
             receiver = self._receivers[peer] = known.get(peer) or self._begin(_Receiver())
@@ -155,7 +155,7 @@ class SubscriberCounts:
             self._begin(receiver)
         sender = self._senders.get(peer)
         if sender is None or report.fresh or sender.boot != report.boot:
-            self._forget(peer)
+            self.forget(peer)
             sender = self._senders[peer] = _Sender(report.boot)
             sender.has_gap = not report.fresh
         elif report.sequence != sender.sequence + 1:
@@ -168,7 +168,8 @@ class SubscriberCounts:
         """Return the nodes whose reports are overdue. Raft tells a follower nothing about the others."""
         return [peer for peer, one in self._receivers.items() if one.silent_steps > SILENT_STEPS_MAX]
 
-    def _forget(self, peer: NodeId) -> None:
+    def forget(self, peer: NodeId) -> None:
+        """Stop counting a node's subscribers. If it is alive, it is asked for all its counts again."""
         sender = self._senders.pop(peer, None)
         if sender is not None:
             for key in list(sender.counts):
