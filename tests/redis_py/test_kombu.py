@@ -339,6 +339,29 @@ def test_a_message_is_requeued_at_the_first_attempt_beside_busy_workers(kombu, u
     assert (len(attempts), len(drain(kombu, url, "busy")), noted(url)) == (1, 1, 0)
 
 
+@pytest.mark.parametrize(("rule", "prefix"), [("+eval", ""), ("+eval", "shop:"), ("-eval", "")])
+def test_a_worker_that_stops_requeues_its_messages_in_batches(kombu, url, rule, prefix, monkeypatch):
+    monkeypatch.setattr("balsadb.redis.kombu_unacked.BATCH", 40)
+    options = {"global_keyprefix": prefix}
+    as_worker = url.replace("//", "//worker:secret@")
+    with Redis.from_url(url) as client:
+        client.execute_command("ACL SETUSER worker reset on >secret ~* &* +@all", rule)
+        with kombu.Connection(as_worker, transport_options=options) as connection:
+            queue = connection.SimpleQueue("held")
+            for number in range(100):
+                queue.put(number)
+                queue.get(timeout=10)
+            before = client.info()["raft_commit_index"]
+        entries = client.info()["raft_commit_index"] - before
+        assert client.hlen(f"{prefix}unacked") == 0
+    assert entries < 50 or rule == "-eval"
+    with kombu.Connection(url, transport_options=options) as connection:
+        queue = connection.SimpleQueue("held", no_ack=True)
+        assert sorted(queue.get(timeout=10).payload for _ in range(100)) == list(range(100))
+        with pytest.raises(Empty):
+            queue.get_nowait()
+
+
 def test_a_requeue_leaves_the_record_of_a_later_delivery_alone(kombu, url, monkeypatch):
     put(kombu, url, "again", ["x"])
     read = redis.Redis.hget

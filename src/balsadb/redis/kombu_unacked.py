@@ -34,6 +34,9 @@ redis.call('ZREM', KEYS[2], ARGV[1])
 for i = 3, #KEYS do redis.call(ARGV[3], KEYS[i], ARGV[4]) end
 return 1""".encode()
 
+BATCH: Final = 200
+"""Number of messages that a stopping worker requeues in one pipeline."""
+
 _log: Final = logging.getLogger(__name__)
 
 
@@ -94,7 +97,22 @@ class QoS(theirs.QoS):
     def restore_unacked(self, client: Any = None) -> None:
         """Requeue the delivered messages, except those whose acknowledgement may still be in flight."""
         self._flush()
-        super().restore_unacked(client)
+        tags = list(self._delivered)  # thousands, if tasks have a countdown
+        try:
+            with self.channel.conn_or_acquire(client) as connected:
+                for start in range(0, len(tags), BATCH):
+                    self._requeue(connected, tags[start : start + BATCH])
+        except NoPermissionError:
+            super().restore_unacked(client)
+        self._delivered.clear()
+
+    def _requeue(self, client: Any, tags: list[str]) -> None:
+        with client.pipeline(transaction=False) as pipe:
+            for tag in tags:
+                pipe.hget(self.unacked_key, tag)
+            for tag, record in zip(tags, pipe.execute(), strict=True):
+                pipe.eval(*self._requeue_arguments(tag, record, leftmost=False, was_delivered=True))
+            pipe.execute()
 
     def restore_visible(self, *args: Any, **named: Any) -> None:
         """Requeue the messages whose visibility timeout has passed."""
@@ -114,14 +132,21 @@ class QoS(theirs.QoS):
         It is marked as redelivered if it `was_delivered`.
         """
         with self.channel.conn_or_acquire(client) as client:
-            record = str_to_bytes(client.hget(self.unacked_key, tag) or b"")
-            lists, message = self._route(record, was_delivered) if record else ([], "")
-            keys, push = self.keys + lists, "LPUSH" if leftmost else "RPUSH"
-            digest = hashlib.sha1(record, usedforsecurity=False).hexdigest()
+            record = client.hget(self.unacked_key, tag)
             try:
-                client.eval(_REQUEUE, len(keys), *keys, tag, digest, push, message)
+                client.eval(*self._requeue_arguments(tag, record, leftmost, was_delivered))
             except NoPermissionError:
                 self._restore_with_watch(tag, client, leftmost)
+
+    def _requeue_arguments(
+        self, tag: str | bytes, found: str | bytes | None, leftmost: bool, was_delivered: bool
+    ) -> list[str | bytes | int]:
+        """Return the arguments of the EVAL that requeues the record that was `found` under a tag."""
+        record = str_to_bytes(found or b"")
+        lists, message = self._route(record, was_delivered) if record else ([], "")
+        keys = self.keys + lists
+        digest = hashlib.sha1(record, usedforsecurity=False).hexdigest()
+        return [_REQUEUE, len(keys), *keys, tag, digest, "LPUSH" if leftmost else "RPUSH", message]
 
     def _route(self, record: bytes, was_delivered: bool) -> tuple[list[str], str]:
         """Return the keys of the lists that a record's message goes to, and the message to push."""
