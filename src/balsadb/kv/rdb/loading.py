@@ -310,7 +310,7 @@ def _ascends(meter: WorkMeter, entries: list[Entry]) -> bool:
 
 
 def skip_producers(reader: Reader) -> None:
-    """Skip a stream's `XADD IDMP` state, which BalsaDB does not support."""
+    """Skip a stream's `XADD IDMP` state, which is not restored."""
     reader.length()  # skip how long `XADD IDMP` remembers an id
     reader.length()  # skip how many ids `XADD IDMP` remembers per producer
     for _ in range(reader.length()):
