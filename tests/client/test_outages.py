@@ -19,6 +19,24 @@ from kit.waiting import wait_until
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
 
+def test_an_idle_watch_survives_a_failover_after_other_keys_have_filled_the_history():
+    with (
+        LocalCluster(3) as cluster,
+        ThreadPoolExecutor(1) as pool,
+        BlockingClerk(cluster.servers, timeout=60) as clerk,
+        BlockingClerk(cluster.servers, timeout=60) as watcher,
+    ):
+        change = pool.submit(next, watcher.watch("config/", since=watcher.revision()))
+        wait_until(lambda: b"blocked_clients:1" in clerk.execute("INFO", "clients"))
+        for _ in range(20):
+            clerk.put("page", bytes(1 << 20))
+        written = clerk.revision()
+        wait_until(lambda: change.done() or max(watcher._revisions._watched, default=0) >= written)
+        cluster.kill(cluster.wait_leader())
+        clerk.put("config/colour", "blue")
+        assert change.result(60).value == b"blue"
+
+
 def test_waits_outlast_the_timeout():
     with (
         LocalCluster(1) as cluster,

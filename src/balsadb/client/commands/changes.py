@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from math import inf
-from typing import Any, Generic, NamedTuple
+from typing import Any, Final, Generic, NamedTuple
 
 from balsadb.client.commands.methods import Method, Scan
 from balsadb.client.front import Text
@@ -12,6 +12,12 @@ from balsadb.client.protocol.encoding import Kind, Word, command, to_bytes, to_p
 from balsadb.client.protocol.history import Pin
 from balsadb.client.protocol.operations import Operation, Wait
 from balsadb.client.protocol.revisions import Revisions
+
+WAIT_SECONDS: Final = 5
+"""How long a watch waits before it asks again, which tells it how far the node has got without a match.
+
+Otherwise it would reconnect with the revision of its last match, which may no longer be retained.
+"""
 
 
 class Change(NamedTuple, Generic[Text]):
@@ -68,9 +74,15 @@ class Changes(Generic[Text]):
             if behind is None:
                 operation = Operation(command(Kind.READ, b"CHANGES", prefix, b"$"), read)
             else:
-                words = [b"CHANGES", b"BLOCK", b"0", to_bytes(prefix), to_bytes(behind)]
+                words = [
+                    b"CHANGES",
+                    b"BLOCK",
+                    b"%d" % (1000 * WAIT_SECONDS),
+                    to_bytes(prefix),
+                    to_bytes(behind),
+                ]
                 operation = Operation(command(Kind.READ, *words), read)
-                operation.wait = Wait(Kind.READ, words, 2, 1000, inf)
+                operation.wait = Wait(Kind.READ, words, 2, 1000, WAIT_SECONDS)
             operation.endurance = inf
             return operation.pinned(pin)
 
