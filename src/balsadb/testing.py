@@ -116,8 +116,8 @@ class LocalCluster:
     """Servers on this machine, each a process of its own.
 
     `directory` holds the data, configuration files and logs; an existing cluster in it is reused. By default
-    it is a temporary directory, which `close` removes. `base_port` is the first client port; by default free
-    ports are picked.
+    it is a temporary directory, which `close` removes. `base_port` is the first client port, and the peer
+    and HTTP ports are 1000 and 2000 above it; by default free ports are picked.
 
     `settings` go into every node's configuration file (`{"heartbeat-ms": 20}`), and `node_settings[a]` only
     into that of node `a`. `dial[a][b]` makes node `a` reach node `b` at another address, such as a proxy that

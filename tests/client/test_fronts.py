@@ -1,6 +1,7 @@
 """The two fronts of the Clerk, asyncio and blocking, against servers that misbehave."""
 
 import socket
+import threading
 from datetime import timedelta
 
 import pytest
@@ -16,6 +17,9 @@ from scripted_server import (
     serve,
 )
 
+from balsadb import BlockingClerk
+from balsadb.client.core.call import ClerkOptions
+from balsadb.client.transport.sockets import Sockets
 from balsadb.errors import (
     CommandError,
     NoServer,
@@ -224,6 +228,27 @@ def test_a_pipeline_runs_its_operations_in_their_order_each_for_itself(make_cler
         assert (ok, value, length, none) == (None, b"v", 2, None)
         assert isinstance(error, CommandError)
         assert clerk.ran(clerk.pipeline()) == []
+
+
+@pytest.mark.patches
+def test_no_other_thread_sends_a_part_of_a_pipeline_that_was_refused(monkeypatch):
+    unlock = Sockets._unlock
+
+    def unlock_for_another_thread(sockets):
+        monkeypatch.undo()
+        unlock(sockets)
+        other = threading.Thread(target=clerk.put, args=("other", "v"))
+        other.start()
+        other.join()
+
+    with (
+        ScriptedServer() as server,
+        BlockingClerk(server.server, options=ClerkOptions(bytes_max=1000)) as clerk,
+    ):
+        monkeypatch.setattr(Sockets, "_unlock", unlock_for_another_thread)
+        with pytest.raises(NotApplied):
+            clerk.pipeline().put("k", "v").put("large", bytes(1000)).run()
+        assert (clerk.get("k"), clerk.get("other")) == (None, b"v")
 
 
 def test_a_transaction_is_done_once_though_its_answer_was_lost(make_clerk):

@@ -25,7 +25,7 @@ IDLE_SECONDS: Final = 30.0
 """A shared connection that was not used for this long is closed."""
 LATE_BACKOFF_SECONDS: Final = 1.0
 """The backoff in a long outage, in which the attempts of all waiting clients would occupy the proxy."""
-OPTIONS: Final = ClerkOptions(fail_fast=False, calls_max=2**62, bytes_max=2**62, backoff_max=0.25)
+OPTIONS: Final = ClerkOptions(fail_fast=False, backoff_max=0.25)
 """The proxy bounds the calls of each client itself."""
 
 

@@ -52,11 +52,7 @@ class Setup(NamedTuple):
 
 def choose_options(settings: Mapping[str, Any]) -> ClerkOptions:
     """Return the core's options for the settings of a redis-py connection."""
-    options = ClerkOptions(
-        connect_timeout=settings["socket_connect_timeout"],
-        calls_max=2**62,  # pipelines may be of any length
-        bytes_max=2**62,
-    )
+    options = ClerkOptions(connect_timeout=settings["socket_connect_timeout"])
     if "path" in settings:  # a Unix socket may be all that this client is allowed to use
         options = replace(options, discover=False)
     return outlasting(options, settings.get("socket_timeout") or 0)

@@ -614,6 +614,13 @@ def test_a_call_abandoned_after_it_was_sent_keeps_its_place_in_the_queue():
     assert stays.reply == b"2"
 
 
+def test_by_default_a_long_pipeline_and_a_large_value_refuse_no_other_call():
+    play = Play()
+    calls = [play.submit(command(Kind.ONCE, b"SET", b"k", bytes(65 << 20)))]
+    calls += [play.submit() for _ in range(70_000)]
+    assert not any(call.done for call in calls)
+
+
 def test_calls_and_bytes_under_way_are_bounded():
     play = Play(calls_max=2)
     play.submit()

@@ -93,6 +93,16 @@ def test_no_number_is_further_ahead_than_the_window():
     assert [words.split()[2] for words in play.sends()] == [str(WINDOW + 1), str(WINDOW + 2)]
 
 
+def test_a_write_that_times_out_behind_a_full_window_does_not_blame_the_servers():
+    play = SessionPlay()
+    play.opened()
+    calls = [play.submit(timeout=0.1) for _ in range(WINDOW + 1)]
+    play.sends()
+    play.wait(0.2)
+    assert type(calls[-1].error) is NotApplied
+    assert "behind earlier writes" in str(calls[-1].error)
+
+
 def test_a_write_that_got_no_answer_is_sent_again_under_its_number():
     play = SessionPlay()
     first = play.opened()

@@ -93,10 +93,13 @@ class ClerkOptions:
     With None, a call fails fast only if no server has ever replied, every connection error looks permanent
     (such as a wrong port), and the Clerk's `timeout` is not None.
     """
-    calls_max: int = 65_536
-    """Maximum number of pending calls; further calls raise `NotApplied` at once."""
-    bytes_max: int = 64 * 1024 * 1024
-    """Maximum total size of the pending commands; a single call is always admitted."""
+    calls_max: int = 2**62
+    """Maximum number of pending calls, each command of a pipeline included; further ones raise `NotApplied`.
+
+    By default there is no limit, since each call has a caller that waits for it, and a timeout.
+    """
+    bytes_max: int = 2**62
+    """Likewise the maximum total size of the pending commands; a single call is always admitted."""
     heartbeat_timeout: float | None = 0.6
     """How long a server may miss its heartbeats before the Clerk moves on; None asks for no heartbeats.
 

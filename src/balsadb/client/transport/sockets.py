@@ -82,7 +82,12 @@ class Sockets:
             with self._lock:
                 ordered = len(commands) > 1
                 is_submitting = True
-                calls.extend(self.core.submit(command, deadline, None, ordered) for command in commands)
+                try:
+                    calls.extend(self.core.submit(command, deadline, None, ordered) for command in commands)
+                except NotApplied:
+                    for call in calls:  # under the lock, or another thread would send them
+                        self.core.abandon(call)
+                    raise
                 is_submitting = False
                 self._wake()
             self._finish(calls, me)

@@ -194,6 +194,8 @@ class RetryRule:
     def time_out(self, connections: list[Connection]) -> bool:
         """Fail the calls whose deadline has come, and tell whether one of them was a caller's."""
         has_failed = False
+        session = self._keeper.session
+        is_window_full = session is not None and bool(session.id) and not session.has_room
         # The calls in flight come first: if one is SESSION OPEN, it explains why queued writes time out.
         for connection in connections:
             for call in connection.calls():
@@ -202,6 +204,8 @@ class RetryRule:
                     self._queue.fail(call, self._no_reply(call, _too_late(call, connection)))
         for call in self._queue.take_if(self._runs_out):
             has_failed |= call.then is None
+            if is_window_full and not call.reason:
+                call.reason = "the timeout passed while it waited behind earlier writes"
             self._queue.fail(call, self._gave_up(call))
         self._queue.find_first_deadline([call for one in connections for call in one.calls()])
         return has_failed
