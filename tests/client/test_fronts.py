@@ -3,6 +3,7 @@
 import socket
 import threading
 from datetime import timedelta
+from math import inf
 
 import pytest
 from scripted_server import (
@@ -19,6 +20,7 @@ from scripted_server import (
 
 from balsadb import BlockingClerk
 from balsadb.client.core.call import ClerkOptions
+from balsadb.client.protocol.encoding import Kind, command
 from balsadb.client.transport.sockets import Sockets
 from balsadb.errors import (
     CommandError,
@@ -237,7 +239,8 @@ def test_no_other_thread_sends_a_part_of_a_pipeline_that_was_refused(monkeypatch
     def unlock_for_another_thread(sockets):
         monkeypatch.undo()
         unlock(sockets)
-        other = threading.Thread(target=clerk.put, args=("other", "v"))
+        write = command(Kind.ONCE, b"SET", b"other", b"v")
+        other = threading.Thread(target=sockets.call, args=([write], inf))
         other.start()
         other.join()
 

@@ -51,6 +51,16 @@ def test_a_subscription_does_not_wait_for_the_writes_before_it():
     assert transport.sent == b":7\r\n*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n"
 
 
+def test_the_messages_of_one_turn_arrive_in_their_order():
+    subscriber = Subscriber()
+    subscriber.request.replies = [0]
+    messages = [Publication(b"news", b"%d" % number, False) for number in (1, 2, 3)]
+    for message in messages:
+        message.time_ms = 200
+    subscriber.subscriptions.publish(messages)
+    assert subscriber.heard == [1, 2, 3]
+
+
 def test_the_newest_stay_if_there_are_too_many():
     subscriber = Subscriber()
     subscriber.publish(*range(200, 210), size=HELD_BYTES_MAX * 2 // 5)
