@@ -24,9 +24,9 @@ EVERYTHING := PATH="$(CURDIR)/.venv-tools/bin:$$PATH" BALSADB_TEST_EVERYTHING=1
 test-rest: $(TOOLS)
 	$(BIN)/python $(QUICKLY) -m '$(SHORT) and not promise' -o cache_dir=$(VENV)/.test --rest
 
-# The fast and `slow` tests with all their seeds, for other platforms than that of CI.
+# `make test` and the `slow` tests, for other platforms than that of CI.
 test-usual: $(TEST)
-	$(BIN)/python $(QUICKLY) -m '$(USUAL)' -o cache_dir=$(VENV)/.test-usual
+	$(BIN)/python $(QUICKLY) -m 'first or ($(USUAL))' -o cache_dir=$(VENV)/.test-usual
 
 # A short run of each promise with real processes, and a sample of the planted bugs.
 test-promises: $(TOOLS)
@@ -36,7 +36,7 @@ test-promises: $(TOOLS)
 test-crashes: $(TEST)
 	$(BIN)/python $(PYTEST) -n logical -m 'long and not alone' $(CRASHES)
 
-# The COMPILED subset of `make test-usual`, and the simulator, on the compiled package.
+# The fast and `slow` tests among COMPILED, and the simulator, on the compiled package.
 test-native: $(NATIVE_READY)
 	$(NATIVE)/bin/python $(QUICKLY) -m '$(USUAL)' $(COMPILED)
 	$(NATIVE)/bin/balsadb sim --runs $(or $(RUNS),50) $(if $(SEED),--seed $(SEED))
@@ -45,7 +45,8 @@ test-native: $(NATIVE_READY)
 # with the extra `bench` can't be imported without them.
 test-without-linux: $(TEST)
 	PYTHONPATH="$(CURDIR)/tests/without_linux$${PYTHONPATH:+:$$PYTHONPATH}" \
-		$(BIN)/python $(QUICKLY) -m '$(USUAL)' -o cache_dir=$(VENV)/.test-without-linux -p no:langsmith_plugin
+		$(BIN)/python $(QUICKLY) -m 'first or ($(USUAL))' -o cache_dir=$(VENV)/.test-without-linux \
+		-p no:langsmith_plugin
 
 # The Hypothesis tests with 100 examples each instead of 20.
 test-properties: $(TOOLS)

@@ -104,7 +104,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
     skipped = [report for report in terminalreporter.stats.get("skipped", ()) if report.longrepr]
     reasons = {report.nodeid: report.longrepr[2].removeprefix("Skipped: ") for report in skipped}
     lacking = {test: why.removeprefix(LACKS) for test, why in reasons.items() if why.startswith(LACKS)}
-    if hasattr(config, "cache"):
+    if hasattr(config, "cache") and not config.getoption("--rest"):
         config.cache.set(LEFT_OUT, sorted(lacking))
     if lacking:
         terminalreporter.section("tests left out, and what they need")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from balsadb.testing import LocalCluster
@@ -14,7 +16,7 @@ __all__ = ["browser", "certificates", "opened"]
 def pytest_collection_modifyitems(items):
     """Everything here starts processes, and import and export are tools."""
     for item in items:
-        if "e2e" in item.path.parts:
+        if item.path.is_relative_to(Path(__file__).parent):
             item.add_marker(pytest.mark.slow)
         if item.path.parent.match("e2e/migration"):
             item.add_marker(pytest.mark.extra)

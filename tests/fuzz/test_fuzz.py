@@ -22,6 +22,7 @@ SLOWEST_SECONDS = 1.0
 """Of the processor: no input of two kilobytes may take longer. The slowest ones take some milliseconds."""
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 @targets
 def test_seeds_and_former_finds_hold(target):
@@ -44,6 +45,7 @@ def test_made_inputs_hold_and_none_takes_long(target):
     assert len(said) > 2, "the inputs don't get anywhere"
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 @targets
 @settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))

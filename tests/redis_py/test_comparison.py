@@ -40,6 +40,7 @@ def test_clients_and_pools():
     assert "refused" in outcomes
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 @pytest.mark.extra
 def test_celerys_broker_and_backend():

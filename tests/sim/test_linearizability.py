@@ -180,6 +180,7 @@ def lived(rng: random.Random) -> list[Operation]:
     return sorted(operations, key=lambda op: op.called)
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 def test_its_shortcuts_agree_with_trying_every_order():
     outcomes = {CheckResult.LINEARIZABLE: 0, CheckResult.VIOLATION: 0}

@@ -60,6 +60,7 @@ def test_two_operations_that_look_alike_are_left_to_the_search():
     assert check(operations, order=[A, A]).outcome is CheckResult.LINEARIZABLE
 
 
+@pytest.mark.oracle
 @pytest.mark.extra
 @pytest.mark.slow
 def test_some_order_of_the_writes_explains_a_history_exactly_when_some_order_of_everything_does():

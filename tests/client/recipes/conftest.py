@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from balsadb import BlockingClerk
@@ -11,7 +13,7 @@ from balsadb.testing import LocalCluster
 def pytest_collection_modifyitems(items):
     """Everything here starts processes."""
     for item in items:
-        if "recipes" in item.path.parts:
+        if item.path.is_relative_to(Path(__file__).parent):
             item.add_marker(pytest.mark.slow)
 
 

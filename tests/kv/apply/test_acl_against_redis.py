@@ -170,6 +170,7 @@ def said(reply: bytes) -> str:
     return "no right to " + ("a key" if command is None else command[1])
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("seed", range(4))
 def test_random_users_get_the_answers_of_redis(redis, redis_port, seed):
     """Word by word their rights change, while they are at work with the same keys."""

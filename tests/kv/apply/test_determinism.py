@@ -72,6 +72,7 @@ def feed(machine: StateMachine, batches, with_slots: bool) -> list[object]:
     return replies
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 @settings(max_examples=300)
 @given(BATCHES)

@@ -352,6 +352,7 @@ class Model:
         self.keys = {key: it for key, it in self.keys.items() if not 0 < it[1] <= now}
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(st.lists(STEPS, max_size=40), st.sampled_from([0, 300, 1_000_000]))

@@ -30,6 +30,7 @@ def write_all(machine: StateMachine, base: MemoryBackend) -> None:
         store.written(checkpoint)
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(

@@ -222,6 +222,7 @@ def is_read(argv: list[bytes]) -> bool:
     return command is not None and command.kind is Kind.READ
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("seed", range(6))
 def test_random_batches_get_the_replies_of_redis(redis, seed):
     """Reads take all three ways: in the log, between commands as local slots, and between entries."""
@@ -246,6 +247,7 @@ def test_random_batches_get_the_replies_of_redis(redis, seed):
         done += len(commands)
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("seed", range(3))
 def test_random_transactions_get_the_replies_of_redis(redis, seed):
     draw, ours = Draw(1000 + seed), Ours()
@@ -267,6 +269,7 @@ def numbers(data: bytes) -> list[int]:
     return [int(part) for part in data.decode().replace(":", "").split()]
 
 
+@pytest.mark.oracle
 @pytest.mark.parametrize("seed", range(3))
 def test_keys_that_expire_after_a_time_do_so_as_in_redis(redis, seed):
     """Both clocks run while the test does, so what is left of a time is compared within two seconds."""

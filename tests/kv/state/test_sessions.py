@@ -558,6 +558,7 @@ class Model:
         return reply if same == amount else REUSED
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(STEPS)

@@ -63,6 +63,7 @@ def small_generations(monkeypatch):
     monkeypatch.setattr(expiry_index, "REFILL_ENTRIES", 2)
 
 
+@pytest.mark.oracle
 @pytest.mark.slow
 @pytest.mark.usefixtures("small_generations")
 def test_any_history_is_answered_as_by_one_dict():
