@@ -7,7 +7,7 @@ import os
 import tempfile
 import zlib
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
@@ -74,12 +74,18 @@ def pytest_make_parametrize_id(val: object) -> str | None:
     return f"{repr(data[:40])[2:-1]}...{zlib.crc32(data):08x}"
 
 
-def pytest_collection_finish() -> None:
-    """Keep full garbage collections from visiting ten thousand tests, which takes seconds.
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Keep garbage collections from visiting ten thousand tests, which takes seconds.
 
     No test may call `gc.unfreeze`, since that would undo this for the rest of the run.
     """
-    gc.freeze()
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
