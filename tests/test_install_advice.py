@@ -34,6 +34,7 @@ def test_the_search_knows_a_name_from_a_path(text, found):
     assert bool(BY_NAME.search(text)) == found
 
 
+@pytest.mark.slow
 def test_no_file_installs_by_the_bare_name():
     paths = [*ROOT.iterdir(), *(path for folder in FOLDERS for path in (ROOT / folder).rglob("*"))]
     texts = {

@@ -82,6 +82,7 @@ def test_no_fixture_names_a_path_of_the_machine_that_made_it():
     assert [name for name, content in contents.items() if paths.search(content)] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [path.name for path in FIXTURES if path.name not in BEFORE_INDEXES])
 def test_every_data_directory_has_a_state_and_later_writes_in_its_log(name, tmp_path):
     for archive in (HERE / name).rglob("*.tar.xz"):

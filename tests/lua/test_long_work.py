@@ -84,6 +84,7 @@ def test_concat_puts_one_separator_between_its_groups(count):
     assert run(b"return table.concat(ARGV, ',')", (), WORDS[:count]) == b",".join(WORDS[:count])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "item", [7, -1.25, 'a"b\\\n', {"id": 12, "tags": ["a", None, True]}], ids=lambda item: type(item).__name__
 )

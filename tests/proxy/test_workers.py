@@ -81,6 +81,7 @@ def task(parent):
     return json.dumps({"body": "m" * 50_000, "headers": {"id": "2", "root_id": "1", "parent_id": parent}})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "expected"),
     [

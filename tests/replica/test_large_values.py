@@ -145,6 +145,7 @@ def test_all_expire_at_once():
     assert rig.machine.observed.expired == len(KEYS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "reply"),
     [
@@ -196,6 +197,7 @@ def test_a_scan_for_a_type_brings_no_value_into_memory():
     assert rig.machine.store.cache.cached_bytes == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [RequestKind.READ, RequestKind.WRITE])
 def test_requests_that_need_values_take_turns_and_each_value_is_read_once(kind):
     rig = on_disk(b"SET", VALUE)

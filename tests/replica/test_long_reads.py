@@ -316,6 +316,7 @@ def test_a_read_with_little_work_is_long_if_it_takes_long():
     assert rig.replica.long_reads.queue.counts().finished == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sizes", [[1_500], [1_500, 300], [1_500, 3]])
 def test_little_work_is_lost_however_long_and_short_reads_alternate(sizes):
     rig = filled()

@@ -133,6 +133,7 @@ def test_ignored(stream, segment):
     assert parser.error is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("segment", SEGMENTS)
 @pytest.mark.parametrize(("stream", "argv"), ACCEPTED.values(), ids=ACCEPTED.keys())
 def test_accepted(stream, argv, segment):

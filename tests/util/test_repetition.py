@@ -65,6 +65,7 @@ def test_a_possessive_repetition_of_one_character_is_allowed(pattern):
     assert possessive_groups(f"x = rb'{pattern}'") == []
 
 
+@pytest.mark.slow
 def test_no_pattern_has_a_possessive_group():
     found = {path: possessive_groups(path.read_text("utf-8")) for path in SOURCE.rglob("*.py")}
     assert SOURCE / "balsadb/util/repetition.py" in found

@@ -11,6 +11,7 @@ from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
 FIRST = LARGE_KEYS[0].ljust(LARGE_BYTES, b".")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("add", "command", "expected"),
     [

@@ -48,6 +48,7 @@ def test_a_long_entry_has_the_checksum_that_0_5_0_computes(database, prefix, che
     assert checksum_of_long_entry(database, prefix) == checksum
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("patterns", ["~*", "~a*", "%R~a* %W~a*", "~a*c", "~a", "~a\\*", ""])
 @pytest.mark.parametrize("rules", ["+@all", "+@read", "+@all -once -exec -set"])
 def test_the_table_of_ordinary_commands_allows_nothing_that_the_rules_forbid(rules, patterns):

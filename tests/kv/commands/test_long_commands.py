@@ -121,6 +121,7 @@ def test_removing_nearly_all_members_keeps_the_others_as_they_were(pages_read):
     assert len(machine.machine.store) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "command", "reply"),
     [

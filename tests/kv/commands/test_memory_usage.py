@@ -89,6 +89,7 @@ def test_older_members_get_the_figure_and_the_records_that_they_know():
     assert fed.read("MEMORY USAGE key") == 643 + 5 * (LARGE + ITEM_BYTES)
 
 
+@pytest.mark.slow
 def test_a_collection_of_before_the_upgrade_is_counted_once_it_has_been_small():
     fed = Fed(TYPES)
     fill(fed, "list")

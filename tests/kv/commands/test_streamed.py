@@ -68,6 +68,7 @@ def check_streamed(streamed, whole) -> list[int]:
     return [len(items(chunk)) for chunk in chunks]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", WHOLE + PARTS)
 def test_a_streamed_reply_equals_the_one_built_in_memory(filled, command):
     whole = read(filled, command)

@@ -53,6 +53,7 @@ def test_the_forms_that_only_redis_has(fed, path, found):
     assert get(fed, {"a": [{"b-c": 1}], "$ref": 2, "it's": 3}, path) == found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "words"),
     [

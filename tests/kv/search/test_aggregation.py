@@ -118,6 +118,7 @@ def test_what_is_refused_is_named(sales, text, words):
     assert words in aggregate(sales, text)
 
 
+@pytest.mark.slow
 def test_memory_is_bounded_and_grows_only_with_what_a_step_keeps(fed, monkeypatch):
     monkeypatch.setattr(values, "MEMORY_BYTES_MAX", 100_000)
     fed.do("FT.CREATE i SCHEMA n NUMERIC")

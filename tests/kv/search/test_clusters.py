@@ -169,6 +169,7 @@ def test_a_block_that_was_filled_without_a_deleted_vector_does_not_serve_an_olde
     assert finish(older) == [expected]
 
 
+@pytest.mark.slow
 def test_saved_codes_of_another_history_are_not_used():
     files = Files()
     vectors = points(COUNT, 1)

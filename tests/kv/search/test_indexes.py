@@ -154,6 +154,7 @@ def test_a_search_is_whole_while_existing_keys_are_indexed(fed):
     assert (steps, find(fed, "@price<5", "SORTBY price")) == (3, "61234")
 
 
+@pytest.mark.slow
 def test_the_cost_of_a_search_follows_its_most_selective_condition(fed):
     fed.may_end_early = True
     fed.do(f"FT.CREATE shop {SCHEMA}")

@@ -74,6 +74,7 @@ def test_first_searches_divide_the_loading_and_calibrate_once(fed, monkeypatch):
     assert len(calibrations) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["replace", "shrink", "drop"])
 def test_a_suspended_search_keeps_its_state_but_no_vectors_that_have_left_the_cache(fed, change):
     cache = fed.machine.state.search_cache
@@ -173,6 +174,7 @@ def test_a_read_reserves_about_what_it_allocates(fed, command):
     assert peak < fed.machine.meter.reserved - before < 3 * peak
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_aborted", [False, True])
 def test_a_document_is_built_and_freed_in_steps(fed, is_aborted):
     store_document(fed)
@@ -209,6 +211,7 @@ def test_a_full_cache_of_vectors_leaves_the_postings_alone(fed):
     assert cache.segment_bytes == postings > 0
 
 
+@pytest.mark.slow
 def test_a_long_expansion_can_be_suspended(monkeypatch):
     fed = Fed()
     fed.do("FT.CREATE i SCHEMA t TEXT")

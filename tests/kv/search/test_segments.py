@@ -172,6 +172,7 @@ def test_endless_updates_take_bounded_space_without_any_background_step():
     library.check()
 
 
+@pytest.mark.slow
 def test_a_full_segment_is_merged_and_compacted_in_short_steps():
     library = Library(limits=dataclasses.replace(CURRENT, segment_texts=200))
     for number in range(200):

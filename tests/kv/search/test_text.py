@@ -39,6 +39,7 @@ def find(fed, query, options=""):
     return reply if isinstance(reply, str) else b"".join(reply[1:]).decode()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "options", "found"),
     [

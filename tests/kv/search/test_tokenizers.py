@@ -83,6 +83,7 @@ def test_the_vocabulary_has_a_word_under_its_folded_form(word, folded):
     assert term_of(key) == ASCII.vocabulary_key(term) == term
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 7, 64])
 def test_words_do_not_depend_on_where_a_text_is_cut(monkeypatch, size):
     texts = random_texts()

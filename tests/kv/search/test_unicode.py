@@ -133,11 +133,13 @@ def test_a_query_finds_its_words(texts, query, options, found):
     assert find(texts, query, options) == found
 
 
+@pytest.mark.slow
 def test_a_node_without_numpy_finds_the_same(texts, monkeypatch):
     monkeypatch.setattr(matching, "has_numpy", lambda _: False)
     assert [(query, options, find(texts, query, options)) for query, options, _ in CASES] == CASES
 
 
+@pytest.mark.slow
 def test_an_expansion_that_is_too_large_to_list_finds_the_same(texts, monkeypatch):
     monkeypatch.setattr(expansion.Expansion, "_list", lambda *_: None)
     assert [(query, options, find(texts, query, options)) for query, options, _ in CASES] == CASES

@@ -82,6 +82,7 @@ def is_refused(reply, key: str) -> bool:
     return isinstance(reply, str) and f"the key '{key}' is damaged" in reply
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("level", [LENIENT, SOUND])
 def test_a_copy_of_a_shrunken_collection_grows_independently(kind, level):

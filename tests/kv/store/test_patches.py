@@ -184,6 +184,7 @@ def test_a_damaged_patch_stops_the_node_with_a_sentence(damage: bytes) -> None:
         node.base.get(name[:-1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pattern", [b"*", b"a*", b"\xff*"])
 @pytest.mark.parametrize("change", [[b"HSET", b"key", member(50), VALUE], [b"DEL", b"key"]])
 def test_keys_costs_a_script_the_same_whatever_checkpoints_have_left_on_the_disk(pattern, change) -> None:

@@ -182,6 +182,7 @@ def test_extending_gives_the_pages_steps_and_effects_of_single_inserts(kind):
     assert found[0] == found[1]
 
 
+@pytest.mark.slow
 @pytest.mark.patches
 @pytest.mark.parametrize("kind", [HASH, LIST])
 @pytest.mark.parametrize("value_bytes", [1, 7_000])

@@ -517,6 +517,7 @@ def test_stream_reads_stand_alone_only_with_block(dispatcher):
     assert (group.taken, group.waits) == (1, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("before", ["PING", "SELECT 1", "READONLY"])
 @pytest.mark.parametrize("user", [(b"default", 0), (b"app", 7)])
 @pytest.mark.parametrize("session", ["", "once id 1 1"])

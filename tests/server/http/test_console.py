@@ -141,6 +141,7 @@ def test_long_input_arrives_whole_and_long_answers_are_refused(tmp_path, monkeyp
     with_node(tmp_path, test)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "headers",
     [

@@ -108,6 +108,7 @@ def test_every_address_of_a_name_is_tried(resolver, make_loop):
     run(scenario, make_loop)
 
 
+@pytest.mark.slow
 def test_an_address_that_never_answers_leaves_time_for_the_others(resolver):
     resolver.answers["two.test"] = ["127.0.0.1", "127.0.0.2"]
 
@@ -242,6 +243,7 @@ def test_a_member_that_comes_back_under_another_address_is_found(resolver, make_
     run(scenario, make_loop)
 
 
+@pytest.mark.slow
 @LOOPS
 def test_a_name_without_an_address_yet_is_said_once_and_tried_until_it_has_one(resolver, make_loop, capsys):
     """However the name servers put it: one that is overloaded answers now this, now that."""

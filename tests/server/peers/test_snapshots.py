@@ -290,6 +290,7 @@ def test_both_sides_say_how_far_a_transfer_is_and_nothing_when_it_is_over(tmp_pa
     between(tmp_path, act)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("frames", [1, 2, 5, 12])
 def test_a_connection_that_breaks_is_tried_again_and_goes_on(tmp_path, frames):
     async def act(sender, receiver):

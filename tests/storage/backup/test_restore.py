@@ -140,6 +140,7 @@ def test_users_and_libraries_come_back(tmp_path):
     store.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("level", "records", "state"), [(0, 2, 3), (3, 3, 6), (4, 4, 7), (5, 5, 8), (6, 6, 9), (7, 7, 10)]
 )

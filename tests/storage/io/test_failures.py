@@ -104,6 +104,7 @@ LIMITS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("situation", LIMITS)
 def test_a_sound_state_that_can_t_be_opened_is_opened_once_the_cause_is_gone(situation, tmp_path):
     limit, cause = LIMITS[situation]

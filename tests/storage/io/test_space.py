@@ -97,6 +97,7 @@ def test_a_file_that_is_being_freed_is_gone_for_a_new_reader(tmp_path: Path) -> 
     open_whole(str(path)).close()
 
 
+@pytest.mark.slow
 def test_no_more_files_are_held_than_allowed_and_none_after_the_end(tmp_path: Path) -> None:
     for number in range(5):
         (tmp_path / f"{number}.sst").write_bytes(b"x")

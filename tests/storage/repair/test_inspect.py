@@ -250,6 +250,7 @@ def test_the_log_of_a_directory_without_identity_is_listed(node):
     assert len(look(node).log.segments) == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("known", [True, False])
 def test_beside_a_running_node_no_damage_is_certain_and_no_advice_given(node, known, monkeypatch):
     """Its files change while they are read. A container sees no locks of others, so none may be known."""

@@ -90,6 +90,7 @@ def node(tmp_path):
         yield Node(store)
 
 
+@pytest.mark.slow
 @pytest.mark.patches
 @pytest.mark.parametrize("fill", FILLS, ids=lambda fill: fill.split()[0])
 def test_commands_for_the_key_neither_read_nor_write_the_value(node, fed, fill, monkeypatch):
