@@ -43,7 +43,9 @@ def run(checkout: Path, *arguments: str) -> int:
     options = ["-q", "-rfE", "-n", str(WORKERS), "--hypothesis-profile=quick", "-p", "last_release_plugin"]
     options += [f"--ignore=tests/{path}" for path in INTERNAL]
     options += [f"--rootdir={checkout}", f"--failed-logs={ROOT / 'build/failed-tests'}"]
-    environment = os.environ | {"PYTHONPATH": str(checkout / "tests")}
+    # Some of its tests unpack releases before it.
+    history = subprocess.check_output(["git", "rev-parse", "--absolute-git-dir"], cwd=ROOT, text=True).strip()
+    environment = os.environ | {"PYTHONPATH": str(checkout / "tests"), "GIT_DIR": history}
     return subprocess.call(
         [sys.executable, "-m", "pytest", *options, *arguments], cwd=checkout, env=environment
     )
