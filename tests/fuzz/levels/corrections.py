@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from itertools import product
 from typing import NamedTuple
 
-from balsadb.kv.protocol.features import LENIENT, NEWEST, TRANSPARENT
+from balsadb.kv.protocol.features import LENIENT, NEWEST, SOUND, TRANSPARENT
 
 
 class Correction(NamedTuple):
@@ -18,6 +19,8 @@ class Correction(NamedTuple):
 
 
 _REWORDED = "the error has Redis Stack's text, which `redis.pcall` returns"
+_SCRIPTS = b"EVAL", b"EVALSHA", b"EVAL_RO", b"EVALSHA_RO", b"FCALL", b"FCALL_RO"
+_DRAWS = b"SRANDMEMBER", b"HRANDFIELD", b"ZRANDMEMBER", b"SPOP", b"RANDOMKEY"
 CORRECTIONS = (
     Correction(NEWEST, (b"RAFT.DIGEST",), "the digest covers the level itself"),
     Correction(NEWEST, (b"RAFT.DIGESTAT",), "the digest covers the level itself"),
@@ -30,6 +33,10 @@ CORRECTIONS = (
     Correction(LENIENT, (b"FT.ALIASDEL",), _REWORDED, b"ERR Alias does not exist"),
     Correction(
         LENIENT, (b"FT.INFO",), "it has more fields; kv/search/test_libraries.py compares the old ones"
+    ),
+    *(
+        Correction(SOUND, words, "a script's second draw no longer repeats its first")
+        for words in product(_SCRIPTS, _DRAWS)
     ),
 )
 
