@@ -44,6 +44,7 @@ MACHINE = (
         10,
         ("kv.store.cached_store:_preserve", "changes[key] = copy", "pass"),
         focus=SUSPENDED_READS,
+        first=14,
     ),
     scripted(
         "a read view takes a newer record from the node's cache",
@@ -61,6 +62,7 @@ MACHINE = (
         10,
         ("kv.store.store_view:StoreView.__init__", "live.base.view()", "live.base"),
         focus=LONG_READS,
+        first=117,
     ),
     scripted(
         "all long reads take memory at once",
