@@ -80,9 +80,26 @@ def test_a_command_may_fail_only_in_an_outage_and_not_for_a_worker():
         Scene().connect(WORKER).answered(DOWN)
 
 
+def test_a_command_before_that_of_a_worker_may_fail_unless_the_proxy_is_for_workers():
+    Scene().connect(GET, WORKER).answered(DOWN)
+    with pytest.raises(SafetyViolation, match="has not waited"):
+        Scene(for_workers=True).connect(GET, WORKER).answered(DOWN)
+
+
 def test_only_a_client_that_has_given_up_may_lose_its_replies():
     scene = Scene()
     scene.leave(INCR).disconnected()
     for client in scene.connect(), scene.leave(INCR, after=0.1):
         with pytest.raises(SafetyViolation, match="is disconnected"):
             client.disconnected()
+
+
+def test_a_reply_to_an_earlier_command_does_not_shorten_the_wait_for_a_later_one():
+    scene = Scene()
+    client = scene.connect(GET, INCR)
+    scene.now = 0.3
+    client.answered(None)
+    scene.now = 0.5
+    client.left(False)
+    assert client.has_given_up
+    assert scene.contract.departures == []

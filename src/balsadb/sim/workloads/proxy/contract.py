@@ -17,7 +17,7 @@ from balsadb.proxy.resends import RESENT
 from balsadb.sim.failures import SafetyViolation
 
 GIVE_UP_SECONDS = 0.4
-"""A client that closes after this long without a reply has given up. One that is quicker has half-closed."""
+"""A client that closes this long after an unanswered command has given up. A quicker one has half-closed."""
 DEPARTED_SECONDS = 3.0
 """A departed client's command is first sent at most this long after its last input or reply."""
 GUARD_SECONDS = 5.0
@@ -33,6 +33,10 @@ _IDEMPOTENT = b"SET", b"HSET"
 
 Request: TypeAlias = list[list[bytes]]
 """A command, or the commands of a transaction."""
+
+
+def _is_of_worker(command: list[bytes]) -> bool:
+    return command[0] == b"HSET" and command[1].startswith(b"rq:worker:")
 
 
 class Departure(NamedTuple):
@@ -88,6 +92,7 @@ class Transcript:
         self._requests: list[Request] = []
         """All requests but discarded ones, and those that set up the connection."""
         self._began_at = inf
+        self._sent_at = self.opened_at
         self._is_in_transaction = False
         self._refusals = 0
         self._has_failed = False
@@ -95,6 +100,7 @@ class Transcript:
     def sent(self, commands: list[list[bytes]]) -> None:
         """Record a pipeline."""
         self.active_at = self._contract.clock()
+        self._sent_at = self.active_at
         self._began_at = min(self._began_at, self.active_at)
         for command in commands:
             name = command[0]
@@ -107,12 +113,12 @@ class Transcript:
                 self._is_in_transaction = name == b"MULTI"
             if name == b"DISCARD":
                 self._requests.pop()
-            self.is_worker |= name == b"HSET" and command[1].startswith(b"rq:worker:")
+            self.is_worker |= _is_of_worker(command)
 
     @property
     def has_waited(self) -> bool:
         """Tell whether a close would mean that the client has given up."""
-        return bool(self.due) and self._contract.clock() >= self.active_at + GIVE_UP_SECONDS
+        return bool(self.due) and self._contract.clock() >= self._sent_at + GIVE_UP_SECONDS
 
     def left(self, is_reset: bool) -> None:
         """Record the end of the client's input."""
@@ -125,7 +131,8 @@ class Transcript:
         self.has_given_up |= self.has_waited
         contract.seen["reset" if is_reset else "gave up" if self.has_waited else "half-closed"] += 1
         writes = [one for command, one in self.due if command is one[-1] and one[0][0] not in _NO_WRITES]
-        if self.has_waited and any(write[0][0] not in _IDEMPOTENT for write in writes):
+        has_stalled = contract.clock() >= self.active_at + GIVE_UP_SECONDS
+        if has_stalled and any(write[0][0] not in _IDEMPOTENT for write in writes):
             self.departure = Departure(contract.clock(), writes)
             contract.departures.append(self.departure)
 
@@ -178,6 +185,9 @@ class Transcript:
             return
         if self._contract.is_flawless:
             raise SafetyViolation("innocence", f"{command} has failed in a healthy cluster: {error}")
+        # The proxy may start a command before it has read a later one that shows a worker.
+        if not self._contract.for_workers and any(_is_of_worker(later) for later, _ in self.due):
+            return
         # An outcome can also become unknown before any timeout, as when a session is lost.
         if self.is_worker and not (self.has_left or error.text.startswith(b"UNKNOWN ")):
             raise SafetyViolation("proxy", f"a worker's {command} has not waited: {error}")
