@@ -39,7 +39,7 @@ FEED_BUGS = (
             "waiter.reply",
         ),
         focus=CALM,
-        first=15,
+        first=60,
     ),
     mutant(
         "a blocking command never times out",
