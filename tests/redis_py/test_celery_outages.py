@@ -179,6 +179,17 @@ def test_a_user_who_may_not_write_receipts_still_sends(network, direct, name, ru
     assert direct.llen(name) == 1
 
 
+@contextmanager
+def finished_soon(app, task):
+    """Store the result 7 as a worker does. The thread must end before the node, or it waits forever."""
+    storing = threading.Timer(0.3, app.backend.mark_as_done, [task.id, 7])
+    storing.start()
+    try:
+        yield
+    finally:
+        storing.join()
+
+
 @pytest.mark.alone
 @pytest.mark.parametrize("what", ["first", "later", "chord"])
 def test_a_send_with_a_result_backend_takes_one_timeout(name, node, what):
@@ -201,8 +212,8 @@ def test_a_send_with_a_result_backend_takes_one_timeout(name, node, what):
             node.start()
             node.wait_ready()
         result = app.send_task("note", queue=name)
-        threading.Timer(0.3, app.backend.mark_as_done, [result.id, 7]).start()
-        assert result.get(timeout=30) == 7
+        with finished_soon(app, result):
+            assert result.get(timeout=30) == 7
 
 
 @pytest.mark.parametrize(
@@ -225,8 +236,8 @@ def test_the_wait_for_a_result_ends_at_its_timeout_and_can_be_resumed(node, name
             assert time.monotonic() - begun < 30  # a read has 120 s
         finally:
             node.resume(1)
-        threading.Timer(0.3, app.backend.mark_as_done, [task.id, 7]).start()
-        assert result.get(timeout=30) == ([7] if what == "group" else 7)
+        with finished_soon(app, task):
+            assert result.get(timeout=30) == ([7] if what == "group" else 7)
 
 
 def test_a_worker_waits_for_a_cluster_that_it_has_never_reached(node, direct, name, monkeypatch):
