@@ -31,6 +31,8 @@ LIMITS = (
     Limit("R", (Fault.TWICE, Fault.DENIED), RESENDERS, ("frozen",), PAST_TIMEOUTS),
     # Until its first message, a task's connection looks like a producer's.
     Limit("B", (Fault.LOST,), ("proxy-celery-threads",), DOWN, PAST_TIMEOUTS),
+    # A closing channel of kombu hands the reply of its BRPOP to the pool, and then requeues that task.
+    Limit("C", (Fault.TWICE,), ("proxy-celery-threads",), ("restore",)),
 )
 
 
