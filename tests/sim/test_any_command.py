@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import gc
 
 import pytest
 
@@ -29,7 +30,11 @@ def test_a_turn_that_never_ends_fails_the_run_and_shows_where(monkeypatch):
 
     monkeypatch.setattr(World, "turned", spinning)
     monkeypatch.setattr(runs, "ending_hangs", functools.partial(hangs.ending_hangs, seconds=0.05))
-    outcome, _ = run_seed(1, FaultPlan(nodes=1))
+    gc.disable()  # a full collection of what earlier tests have left would look like the hang
+    try:
+        outcome, _ = run_seed(1, FaultPlan(nodes=1))
+    finally:
+        gc.enable()
     assert outcome.kind is Kind.LIVENESS
     assert "a turn never ends" in outcome.problem
     assert "spinning" in outcome.problem

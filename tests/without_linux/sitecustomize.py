@@ -152,6 +152,7 @@ def hide_linux():
     for name in "access", "lstat", "readlink", "stat":
         hide_paths_from(name)
     sys.modules.pop("selectors", None)  # if `socket` has imported it, it has chosen epoll
+    sys.modules["psutil"] = None  # its Linux build needs the hidden names; Celery works without it
     sys.addaudithook(audit)
     sys.__class__ = System
 
