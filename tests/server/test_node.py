@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import socket
 
 import pytest
+import uvloop
 
 from balsadb.server import process
+from balsadb.util.address import parse_address
 from kit.waiting import until
 from server.lone_node import lone_node
 
@@ -64,3 +68,36 @@ def test_copies_of_a_state_that_a_killed_process_was_sending_are_removed_at_the_
             assert not left.exists()
 
     asyncio.run(scenario())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("port", "has_password"), [("listen", False), ("listen", True), ("peer_listen", False)]
+)
+def test_a_connection_that_arrives_while_the_node_stops_is_closed(tmp_path, port, has_password):
+    """The process goes on if its node restarts, as in a split, so its exit does not close the connection."""
+    clients = []
+    sockets = contextlib.ExitStack()
+    (tmp_path / "password").write_text("a password that is long enough")
+    (tmp_path / "password").chmod(0o600)
+    settings = {"password_file": str(tmp_path / "password")} if has_password else {}
+
+    def connect_in_each_turn(address) -> None:
+        with contextlib.suppress(ConnectionError):
+            clients.append(sockets.enter_context(socket.create_connection(address)))
+            asyncio.get_running_loop().call_soon(connect_in_each_turn, address)
+
+    def is_closed(client) -> bool:
+        try:
+            return not client.recv(1, socket.MSG_DONTWAIT)
+        except OSError as error:
+            return isinstance(error, ConnectionError)
+
+    async def scenario() -> None:
+        with sockets:
+            async with lone_node(tmp_path / "data", **settings) as node:
+                connect_in_each_turn(parse_address(getattr(node.config, port)))
+                await until(lambda: len(clients) > 3, 10)
+            await until(lambda: all(map(is_closed, clients)), 3)
+
+    uvloop.run(scenario())

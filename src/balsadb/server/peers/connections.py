@@ -146,6 +146,9 @@ class _Inbound(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
         peers = self._peers
+        if peers.is_stopping:  # the event loop accepted it before the port was closed
+            self.transport.abort()
+            return
         self._reception = Reception(
             peers.trust, lambda hello: peers.admission.answer(hello), certificate_of(transport)
         )
@@ -240,7 +243,7 @@ class Peers:
         self._nudges: dict[NodeId, asyncio.Event] = {}
         """One event per node. Setting it ends the pause before the next attempt to dial that node."""
         self._server: asyncio.Server | TlsListener | None = None
-        self._stopping = False
+        self.is_stopping = False
         self._alone = False
         driver.peers = self
         admission.on_doubt = self._renew
@@ -268,7 +271,7 @@ class Peers:
 
         `alone` means that this node itself was removed, and disconnects from all members.
         """
-        if self._server is None or self._stopping:
+        if self._server is None or self.is_stopping:
             return
         self._alone = alone
         loop = asyncio.get_running_loop()
@@ -317,7 +320,7 @@ class Peers:
 
     async def stop(self) -> None:
         """Close all connections."""
-        self._stopping = True
+        self.is_stopping = True
         if self._server is not None:
             self._server.close()
         tasks = list(self._diallers.values())
@@ -364,7 +367,7 @@ class Peers:
 
     def lost(self, node: NodeId) -> None:
         """Report that the last connection from `node` has closed, for fast failover (rule M3)."""
-        if not self._stopping:
+        if not self.is_stopping:
             self.driver.replica.peer_lost(node)
             self.driver.on_peer_lost(node)
             self.driver.wake()
@@ -379,7 +382,7 @@ class Peers:
         me, known = self.driver.replica.view.id, self.driver.replica.view.latest_configuration
         if me not in known.everyone() and me not in known.removed:
             await nudge.wait()  # a joining node does not dial a peer before that peer has dialled it
-        while not self._stopping:  # `_stopping` ends this task even if an error masks its cancellation
+        while not self.is_stopping:  # `is_stopping` ends this task even if an error masks its cancellation
             nudge.clear()
             try:
                 reason = await self._connect(node)

@@ -103,6 +103,9 @@ class LoginConnection(asyncio.BufferedProtocol):
         """Start the login timeout, or reject the connection if a connection limit is reached."""
         self._transport = cast(asyncio.Transport, transport)
         self._state.user = NO_USER
+        if self._registry.is_closed:
+            self.drop()
+            return
         if not self._registry.preauth.add(self, self._registry.room > 0):
             self._transport.write(encode_reply(TOO_MANY_CLIENTS, False))
             self._transport.close()

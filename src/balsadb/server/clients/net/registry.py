@@ -74,6 +74,8 @@ class ClientRegistry:
         and no ACL check.
         """
         self.view = view
+        self.is_closed = False
+        """True after `close`. The event loop may still report a connection that it has accepted before."""
         self.logins = logins
         if logins is not None:
             logins.confirm = self.confirm
@@ -133,6 +135,7 @@ class ClientRegistry:
 
     def close(self) -> None:
         """Send the replies that are ready, and close all client connections."""
+        self.is_closed = True
         for connection in list(self._connections.values()):
             connection.flush()
             if connection.transport is not None:
@@ -176,9 +179,12 @@ class ClientRegistry:
         self._driver.wake()
 
     def opened(self, connection: Client) -> bool:
-        """Register a new client. If there are too many, close it and return False."""
+        """Register a new client. If there are too many or the node has stopped, close it and return False."""
         transport = connection.transport
         assert transport is not None
+        if self.is_closed:
+            transport.close()
+            return False
         address = sockets.remote(transport) or ""
         if self.room <= 0 or not self._admit_address(address):
             self.connections_refused += 1
