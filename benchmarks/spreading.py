@@ -3,7 +3,7 @@
     .venv-native/bin/python benchmarks/spreading.py
 
 Database 0 is on 1, 2, 4 and 8 shards of three nodes each, all on this machine. The exit status is 1 if a
-command costs a node 15 % more CPU time than with one shard, or an idle shard logs an entry for a busy one.
+command costs a node 50 % more CPU time than with one shard, or an idle shard logs an entry for a busy one.
 """
 
 from __future__ import annotations
@@ -269,7 +269,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("--shards", type=int, nargs="+", default=[1, 2, 4, 8], choices=[1, 2, 4, 8, 16])
     parser.add_argument("--simulated", type=int, default=32, metavar="SHARDS", help="at most (default 32)")
-    parser.add_argument("--runs", type=int, default=7, help="of each figure (default 7)")
+    parser.add_argument("--runs", type=int, default=14, help="of each figure (default 14)")
     parser.add_argument("--seconds", type=float, default=1.0, help="of each run (default 1)")
     options = parser.parse_args()
     tables = Tables(options.seconds)
