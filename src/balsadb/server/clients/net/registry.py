@@ -82,7 +82,6 @@ class ClientRegistry:
         self.preauth = PreAuthConnections(clients_max)
         self.clients_max = clients_max
         self._clients_per_address_max = clients_per_address_max
-        self._users_max = max(1, clients_max - clients_max // DEFAULT_SHARE - 1)
         self._of_users: set[Client] = set()
         """Connections of users other than `default`."""
         self._by_address: Counter[str] = Counter()
@@ -160,7 +159,8 @@ class ClientRegistry:
 
     def admits(self, user: bytes, connection: Client | None = None) -> bool:
         """Return whether `maxclients` leaves a slot for this user; `connection` may already hold one."""
-        return user == DEFAULT or connection in self._of_users or len(self._of_users) < self._users_max
+        users_max = max(1, self.clients_max - self.clients_max // DEFAULT_SHARE - 1)
+        return user == DEFAULT or connection in self._of_users or len(self._of_users) < users_max
 
     def user_changed(self, connection: Client) -> None:
         """Update the count of connections of users other than `default`, after a change of user."""
