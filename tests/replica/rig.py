@@ -6,6 +6,7 @@ from random import Random
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.raft.messages import Append, Heartbeat, Propose
 from balsadb.raft.node import Node, Options, Recovered, Role
@@ -66,11 +67,15 @@ class Rig:
         self.snapshots: list[tuple[int, int]] = []
         self.sent: list = []
         self.finished: list[Request] = []
-        self.published: list[bytes] = []
+        self.messages: list[Publication] = []
         self.prefetches: list[Prefetch] = []
         """Keys that the replica wants read."""
         self.computations: list = []
         """What it wants computed in a worker thread."""
+
+    @property
+    def published(self) -> list[bytes]:
+        return [message.content for message in self.messages]
 
     def turn(self) -> None:
         """Run turns until there is nothing to do."""
@@ -80,7 +85,7 @@ class Rig:
             self.snapshots += effects.snapshots
             self.sent += effects.messages
             self.finished += effects.finished
-            self.published += [message.content for message in effects.published]
+            self.messages += effects.published
             if effects.write is not None:
                 self.writing = effects.write
                 if self.prompt:

@@ -4,25 +4,29 @@ from __future__ import annotations
 
 from random import Random
 
+import pytest
+
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
 from balsadb.raft.entry import encode_entry
-from balsadb.raft.messages import Removed
+from balsadb.raft.messages import ReadIndexRequest, ReadIndexResponse, Removed
 from balsadb.raft.node import Node, Options, Recovered
 from balsadb.raft.types import Configuration, Entry, EntryKind, HardState
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.services.subscriptions import Kind, Subscriptions
 from kv.conftest import write as write_checkpoint
 from replica.rig import BOOT, STORE, WALL_MS, Rig
 
 
-def publishes(index: int, text: bytes) -> Entry:
+def publishes(index: int, text: bytes, time_ms: int = WALL_MS) -> Entry:
     payload = encode_batch(1, 1, index, [[b"PUBLISH", b"news", text]])
-    return encode_entry(1, index, WALL_MS, EntryKind.COMMANDS, payload)
+    return encode_entry(1, index, time_ms, EntryKind.COMMANDS, payload)
 
 
 def test_messages_that_a_start_replays_are_not_published_again():
@@ -36,6 +40,29 @@ def test_messages_that_a_start_replays_are_not_published_again():
     assert (rig.machine.applied_index, rig.published) == (2, [])
     rig.append(publishes(4, b"4"), commit=4)
     assert (rig.machine.applied_index, rig.published) == (4, [b"3", b"4"])
+
+
+@pytest.mark.parametrize("behind_ms", [0, 1, 200])
+def test_a_message_after_the_confirmation_arrives_whatever_its_log_time(behind_ms):
+    """A leader slews log time back by 1 ms, and a new leader's may be behind its predecessor's."""
+    rig = Rig(2, (1, 2, 3))
+    rig.follow()
+    heard = []
+    subscriptions = Subscriptions(lambda _, data: heard.append(data.split()[-1]))
+    client = ClientState(1)
+    client.opened_ms = rig.now_ms
+    client.subscribed_since = Request(ConnectionOrder(), RequestKind.CLOCK, [], (), 1, 0)
+    subscriptions.subscribe(client, Kind.CHANNEL, [b"news"])
+    rig.replica.submit(client.subscribed_since)
+    rig.turn()
+    asked = [message for message in rig.sent if isinstance(message, ReadIndexRequest)][-1]
+    rig.replica.step(ReadIndexResponse(1, 2, 1, BOOT, asked.counter, 1, WALL_MS + 1_000))
+    rig.turn()
+    assert rig.finished == [client.subscribed_since]
+
+    rig.append(publishes(1, b"old"), publishes(2, b"new", WALL_MS + 1_000 - behind_ms), commit=2)
+    subscriptions.publish(rig.messages)
+    assert heard == [b"new"]
 
 
 def test_a_node_that_is_sent_a_state_has_missed_messages():

@@ -57,6 +57,6 @@ class RaftOutput:
                 queues.requests.finish(outcome[0], [outcome[1]])
         if ready.dropped_reads:
             queues.reads.drop(ready.dropped_reads)
-        for request, ahead_ms in queues.reads.confirm(ready.reads):
-            queues.requests.finish(request, [ahead_ms])
+        for request, reply in queues.reads.confirm(ready.reads):
+            queues.requests.finish(request, [reply])
         return True

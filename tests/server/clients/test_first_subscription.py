@@ -25,17 +25,21 @@ class Subscriber:
     def publish(self, *times_ms: int, size: int = 0) -> None:
         for time_ms in times_ms:
             message = Publication(b"news", (b"%d" % time_ms).rjust(size), False)
+            message.index = 1
             message.time_ms = time_ms
             self.subscriptions.publish([message])
 
 
-@pytest.mark.parametrize(("ahead_ms", "expected"), [(5_000, [5_100, 5_101]), (None, [5_099, 5_100, 5_101])])
-def test_they_wait_for_the_answer_and_only_the_old_ones_are_dropped(ahead_ms, expected):
+@pytest.mark.parametrize(
+    ("answer", "expected"),
+    [([1, 5_000], [5_100, 5_101]), ([0, 5_000], [5_099, 5_100, 5_101]), (None, [5_099, 5_100, 5_101])],
+)
+def test_they_wait_for_the_answer_and_only_the_old_ones_are_dropped(answer, expected):
     subscriber = Subscriber()
     subscriber.publish(5_099, 5_100)
     subscriber.subscriptions.release()
     assert subscriber.heard == []
-    subscriber.request.replies = [ahead_ms]
+    subscriber.request.replies = [answer]
     subscriber.publish(5_101)
     assert subscriber.heard == expected
 
@@ -53,9 +57,10 @@ def test_a_subscription_does_not_wait_for_the_writes_before_it():
 
 def test_the_messages_of_one_turn_arrive_in_their_order():
     subscriber = Subscriber()
-    subscriber.request.replies = [0]
+    subscriber.request.replies = [[1, 0]]
     messages = [Publication(b"news", b"%d" % number, False) for number in (1, 2, 3)]
     for message in messages:
+        message.index = 1
         message.time_ms = 200
     subscriber.subscriptions.publish(messages)
     assert subscriber.heard == [1, 2, 3]
@@ -64,6 +69,6 @@ def test_the_messages_of_one_turn_arrive_in_their_order():
 def test_the_newest_stay_if_there_are_too_many():
     subscriber = Subscriber()
     subscriber.publish(*range(200, 210), size=HELD_BYTES_MAX * 2 // 5)
-    subscriber.request.replies = [0]
+    subscriber.request.replies = [[1, 0]]
     subscriber.subscriptions.release()
     assert subscriber.heard == [208, 209]

@@ -16,7 +16,7 @@ import msgspec
 class Publication:
     """A pub/sub message."""
 
-    __slots__ = ("channel", "content", "database", "is_counted", "receivers", "shard", "time_ms")
+    __slots__ = ("channel", "content", "database", "index", "is_counted", "receivers", "shard", "time_ms")
 
     def __init__(self, channel: bytes, content: bytes, shard: bool, database: int = 0) -> None:
         self.database = database
@@ -25,8 +25,9 @@ class Publication:
         self.content = content
         self.shard = shard
         """Whether the message is for a shard channel."""
+        self.index = 0
         self.time_ms = 0
-        """The log time of the entry that published the message; 0 for a message of the node itself."""
+        """The index and log time of the entry that published the message; 0 for one of the node itself."""
         self.receivers = 0
         """Number of clients that receive the message, as far as this node knows."""
         self.is_counted = False

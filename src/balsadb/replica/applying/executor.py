@@ -170,6 +170,7 @@ class Executor:
                 observed.messages.clear()
             elif observed.messages:
                 for message in observed.messages[self._published :]:
+                    message.index = index
                     message.time_ms = machine.log_time_ms
             if skips:
                 self.incidents.append(Skipped(index, skips))

@@ -22,6 +22,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from balsadb.kv.protocol.reply import Reply
 from balsadb.raft.node import Node
 from balsadb.raft.reads import want_lease
 from balsadb.raft.ready import ReadState
@@ -143,7 +144,7 @@ class Reads(RequestQueue):
         else:
             self._waiting = requests
 
-    def confirm(self, states: Iterable[ReadState]) -> list[tuple[Request, int]]:
+    def confirm(self, states: Iterable[ReadState]) -> list[tuple[Request, Reply]]:
         """Handle ReadIndex responses, ignoring those to abandoned requests.
 
         A response also confirms all older requests, since its index was taken after their reads began. So the
@@ -151,7 +152,7 @@ class Reads(RequestQueue):
 
         Returns the confirmed CLOCK requests, each with its reply.
         """
-        answered: list[tuple[Request, int]] = []
+        answered: list[tuple[Request, Reply]] = []
         for state in states:
             newest, clock_ms = state.context, state.clock_ms
             if newest not in self._asked:
@@ -164,7 +165,7 @@ class Reads(RequestQueue):
                 for request in batch.requests:
                     request.clock_ms = clock_ms
                     if request.kind is _CLOCK and request.replies is None:
-                        answered.append((request, clock_ms - asked_ms))
+                        answered.append((request, [state.index, clock_ms - asked_ms]))
                 self.confirmed.append((state.index, state.term, batch))
                 self._batching.answered(len(batch.requests), len(self._waiting))
         return answered

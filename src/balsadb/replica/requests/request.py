@@ -35,8 +35,8 @@ class RequestKind(IntEnum):
     LONG_WRITE = 6
     """Used only as `ConnectionOrder.kind`, so that no write overtakes a slow script or a large request."""
     CLOCK = 7
-    """No command. The one reply is how far log time is ahead of this node's monotonic clock at most, as a
-    ReadIndex request shows; None if that has failed."""
+    """No command. The one reply lists a read index, and how far log time is ahead of this node's monotonic
+    clock at most. It is None if the ReadIndex request has failed."""
 
 
 class Progress:

@@ -8,6 +8,9 @@ A node may be behind when a client subscribes, as after a restart. So a connecti
 published before it was opened, and a client that reconnects gets none twice. To tell that time in log time,
 the first subscription asks the leader; its confirmation and its messages wait for the answer. The time of the
 SUBSCRIBE would not do: many programs publish right after it, without waiting for the confirmation.
+
+Log time only judges the entries up to the answer's read index. Later ones are always new, although their log
+time can be lower than the answer's: a leader slews it, and the next leader may resume it a little behind.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
-from typing import Final
+from typing import Final, cast
 
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
@@ -83,9 +86,9 @@ class Subscriptions:
         """Called with True when a client subscribes, and with False when that ends."""
         self.crossings: Crossings = {}
         """When a message last went from one database to a subscriber in another."""
-        self.held: dict[ClientState, tuple[int, deque[tuple[int, bytes]]]] = {}
+        self.held: dict[ClientState, tuple[int, deque[tuple[Publication, bytes]]]] = {}
         """For a client whose first subscription is unconfirmed, the size of its messages, and each with its
-        log time."""
+        encoding."""
         self.refusal: ErrorReply | None = None
         """If set, the error reply to every new subscription. It is set once this node is removed from the
         cluster."""
@@ -161,16 +164,14 @@ class Subscriptions:
         for message in messages:
             kind = Kind.SHARD if message.shard else Kind.CHANNEL
             if listeners := self._listeners(kind, message.channel, message):
-                self._send(listeners, [WORDS[kind][2], message.channel, message.content], message.time_ms)
+                self._send(listeners, [WORDS[kind][2], message.channel, message.content], message)
                 message.receivers += len(listeners)
             if message.shard:
                 continue
             for pattern, glob in list(self._globs.items()):
                 if glob.matches(message.channel):
                     listeners = self._listeners(Kind.PATTERN, pattern, message)
-                    self._send(
-                        listeners, [b"pmessage", pattern, message.channel, message.content], message.time_ms
-                    )
+                    self._send(listeners, [b"pmessage", pattern, message.channel, message.content], message)
                     message.receivers += len(listeners)
 
     def pass_on(
@@ -181,34 +182,33 @@ class Subscriptions:
             self.release()
         allowed = [client for client in clients if self._may_hear(client, [WORDS[kind][0], name])]
         pattern = [name] if kind is Kind.PATTERN else []
-        self._send(allowed, [WORDS[kind][2], *pattern, channel, content], 0)
+        message = Publication(channel, content, kind is Kind.SHARD)
+        self._send(allowed, [WORDS[kind][2], *pattern, channel, content], message)
 
     def _listeners(self, kind: Kind, name: bytes, message: Publication) -> list[ClientState]:
         """Return the subscribers of a channel or pattern that may get a message."""
-        command, clients, time_ms = (
-            [WORDS[kind][0], name],
-            [*self._clients[kind].get(name, ())],
-            message.time_ms,
-        )
+        command = [WORDS[kind][0], name]
+        clients = [*self._clients[kind].get(name, ())]
+        time_ms = message.time_ms
         for client in clients:
             if client.database != message.database and time_ms:
                 self.crossings[b"a Pub/Sub message", message.database, client.database] = time_ms
-        return [client for client in clients if _is_new(client, time_ms) and self._may_hear(client, command)]
+        return [client for client in clients if _is_new(client, message) and self._may_hear(client, command)]
 
-    def _send(self, clients: Iterable[ClientState], items: list[Reply], time_ms: int) -> None:
+    def _send(self, clients: Iterable[ClientState], items: list[Reply], message: Publication) -> None:
         encoded: dict[bool, bytes] = {}
         for client in clients:
             data = encoded.get(client.resp3)
             if data is None:
                 data = encoded[client.resp3] = encode_reply(Push(items), client.resp3)
             if client.subscribed_since is not None and client.subscribed_since.replies is None:
-                self._hold(client, time_ms, data)
+                self._hold(client, message, data)
             else:
                 self._deliver(client, data)
 
-    def _hold(self, client: ClientState, time_ms: int, data: bytes) -> None:
+    def _hold(self, client: ClientState, message: Publication, data: bytes) -> None:
         size, messages = self.held.get(client) or (0, deque())
-        messages.append((time_ms, data))
+        messages.append((message, data))
         size += len(data)
         while size > HELD_BYTES_MAX and len(messages) > 1:
             size -= len(messages.popleft()[1])
@@ -219,8 +219,8 @@ class Subscriptions:
         for client in list(self.held):
             since = client.subscribed_since
             if client in self.held and (since is None or since.replies is not None):
-                for time_ms, data in self.held.pop(client)[1]:
-                    if _is_new(client, time_ms):
+                for message, data in self.held.pop(client)[1]:
+                    if _is_new(client, message):
                         self._deliver(client, data)
 
     # ------------------------------------------------------------------ PUBSUB
@@ -238,11 +238,14 @@ class Subscriptions:
         return len(self._clients[kind].get(name, ()))
 
 
-def _is_new(client: ClientState, time_ms: int) -> bool:
+def _is_new(client: ClientState, message: Publication) -> bool:
     """Tell whether a message may have been published after a client has connected."""
     since = client.subscribed_since
-    ahead_ms = None if since is None or since.replies is None else since.replies[0]
-    return not time_ms or not isinstance(ahead_ms, int) or time_ms >= client.opened_ms + ahead_ms
+    answer = None if since is None or since.replies is None else since.replies[0]
+    if not message.index or not isinstance(answer, list):
+        return True
+    read_index, ahead_ms = cast("list[int]", answer)
+    return message.index > read_index or message.time_ms >= client.opened_ms + ahead_ms
 
 
 def count(client: ClientState, kind: Kind) -> int:
