@@ -14,6 +14,8 @@ MIB = 1024 * 1024
 LEASE_MS = 50
 """The `lease_ms` of all servers. It is part of the protocol: a leader relies on its followers'
 `promise_ms`."""
+READ_RETRY_TICKS = 10
+"""The shortest `read_retry_ticks` of a server: a fifth of the default election timeout."""
 
 
 class Options(msgspec.Struct, frozen=True):
@@ -26,7 +28,7 @@ class Options(msgspec.Struct, frozen=True):
     """Ticks between a leader's heartbeats."""
     lost_ticks_max: int = 3
     """After the loss of the leader's connection a node campaigns after 1..lost_ticks_max ticks (rule M3)."""
-    read_retry_ticks: int = 10
+    read_retry_ticks: int = READ_RETRY_TICKS
     """A follower retries an unanswered ReadIndex request after this time, with a new counter (rule R3)."""
     change_ticks: int = 1
     """Ticks between a leader's attempts to advance a membership change (rule M2)."""

@@ -17,13 +17,13 @@ from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.node import Node as RaftNode
-from balsadb.raft.options import LEASE_MS, Options
+from balsadb.raft.options import LEASE_MS, READ_RETRY_TICKS, Options
 from balsadb.raft.types import Configuration, Member, Millis, NodeId
 from balsadb.replica.cluster.identity import OLD_META, later_start
 from balsadb.replica.limits import ReplicaOptions, staggered
 from balsadb.replica.replica import Replica
 from balsadb.server.config import ServeConfig
-from balsadb.server.runtime.ticker import TICK_SECONDS
+from balsadb.server.runtime.ticker import TICK_MS
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory.datadir import DataDirectory, check_permissions
 from balsadb.storage.directory.opening import open_log
@@ -159,16 +159,11 @@ class NodeData:
         config, meta, state = self._config, self.directory.meta, self._state
         if state is not None and state.configuration:
             initial = decode_configuration(state.configuration)
-        tick_ms = TICK_SECONDS * 1000
         raft = RaftNode(
             config.id,
             initial,
             self._recovered,
-            Options(
-                election_ticks=max(1, round(config.election_timeout_ms / tick_ms)),
-                heartbeat_ticks=max(1, round(config.heartbeat_ms / tick_ms)),
-                lease_ms=LEASE_MS,
-            ),
+            _raft_options(config),
             random.Random(secrets.randbits(64)),
             wall_ms,
             applied=0 if state is None else state.index,
@@ -212,3 +207,14 @@ def _check_purpose(config: ServeConfig) -> None:
             f"{config.data_dir} is new; say with --cluster which cluster begins, or with --join which one "
             "this node joins"
         )
+
+
+def _raft_options(config: ServeConfig) -> Options:
+    election_ticks = max(1, round(config.election_timeout_ms / TICK_MS))
+    return Options(
+        election_ticks=election_ticks,
+        heartbeat_ticks=max(1, round(config.heartbeat_ms / TICK_MS)),
+        # A retry discards the response to the earlier request, so it must not come within a round trip.
+        read_retry_ticks=max(READ_RETRY_TICKS, election_ticks // 5),
+        lease_ms=LEASE_MS,
+    )
