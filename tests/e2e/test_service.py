@@ -96,7 +96,10 @@ def test_systemd_hears_of_all_nodes_and_one_signal_reloads_them(tmp_path):
         service.process.send_signal(signal.SIGHUP)
         for shard in "home", "b":
             service.await_event("reloaded", shard)
-        os.kill(service.pid("b"), signal.SIGKILL)
+        # The status is sent once a second, and only the third pause before a restart is longer than that.
+        for starts in 1, 2, 3:
+            os.kill(service.await_event("node-started", "b", starts)["pid"], signal.SIGKILL)
+            service.await_event("node-ended", "b", starts)
         while b"STATUS=b: the node has ended by signal 9" not in manager.recv(4096):
             pass
         assert service.stop() == 0
