@@ -100,6 +100,8 @@ def test_all_nodes_of_a_spread_stop_also_if_they_were_down_and_their_data_can_be
         half.kill(2)
         with BlockingClerk(home.servers, db=1, password=password, timeout=60) as clerk:
             clerk.put(KEY, "newer")
+            # The commit index reaches the disk only with the next write, and --one-shard stops at it.
+            clerk.put(KEY, "newer still")
         half.kill(3)
         home.kill()
         restore(home, tmp_path / "backup")
@@ -120,3 +122,6 @@ def test_all_nodes_of_a_spread_stop_also_if_they_were_down_and_their_data_can_be
         rescued = LocalCluster(1, directory=tmp_path / "rescued")
         restore(rescued, half.nodes[1].data_dir, "--one-shard")
         wait_for("newer", stack.enter_context(rescued))
+        whole = LocalCluster(1, directory=tmp_path / "whole")
+        restore(whole, half.nodes[1].data_dir, half.nodes[2].data_dir, "--without", "home")
+        wait_for("newer still", stack.enter_context(whole))
