@@ -7,6 +7,7 @@ from balsadb.client.protocol.stream_ends import ask_for_ends, from_ends
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown, SessionExpired
 from balsadb.kv.protocol.errors import REPLY_NOT_KEPT, SEQUENCE_REUSED, SESSION_EXPIRED
 from balsadb.replica.requests import refusals
+from client.core.test_directory import HOME, hello
 from client.core.test_heartbeats import BEAT, BEATING, TAGGED, UNTAGGED
 from client.core.test_session import SessionPlay
 
@@ -109,6 +110,23 @@ def test_a_refusal_after_a_lost_attempt_is_final_once_its_number_is_used_up(repl
     assert (call.done, play.sends()) == (False, ["ONCE id 1 1 OBJECT HELP"])
     play.reply(reply + b"\r\n")
     assert type(call.error) is error
+
+
+def test_a_withdrawn_pop_follows_a_spread_that_happens_while_its_number_is_checked():
+    play = TaggedPlay()
+    call = play.begin(blocking("BLPOP a 5"))  # in slot 15495
+    call.send_by = play.now
+    play.wait(0.1)
+    play.lost()
+    assert play.sends() == ["ONCE id 1 1 OBJECT HELP"]
+    hello(play.core.cluster, HOME, [b"upper@10", [0], b"upper:1", 8192, 0])
+    assert play.actions() == []
+    play.reply(b"-tag %b\r\n" % SEQUENCE_REUSED.text)
+    assert play.sends()[-1].startswith("ONCE id 1 1 BLPOP a")
+    assert call.holder is not None, "the pop has stayed with the parent shard, which refuses it"
+    assert call.holder.cursor.shard is play.core.cluster.find(b"upper@10")
+    play.reply(b"*2\r\n$1\r\na\r\n$3\r\njob\r\n")
+    assert call.reply == [b"a", b"job"]
 
 
 def test_heartbeats_postpone_a_call_that_a_node_works_on():

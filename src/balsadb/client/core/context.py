@@ -34,6 +34,8 @@ class Context:
         self.linger = inf
         """See `Router.leave`."""
         self.is_closed = False
+        self.is_settling = False
+        """True while calls may be with the client of another shard than theirs; see `Placement`."""
         self.actions: list[Action] = []
         self.finished: list[Call] = []
         self.has_news = False

@@ -331,7 +331,7 @@ class Router:
         self.has_work = False
         if self.cluster.spreads is not self._spreads:
             self._follow_spreads()
-        if self._placement is not None and self._placement.is_settling:
+        if self._placement is not None and context.is_settling:
             self._placement.settle()
         for client in self._clients:
             client.send()

@@ -19,6 +19,7 @@ from balsadb.client.core.cluster.cursor import Cursor
 from balsadb.client.core.connection.connection import Connection
 from balsadb.client.core.connection.events import Refusal
 from balsadb.client.core.context import Context
+from balsadb.client.core.session import Session
 from balsadb.client.core.shard.call_queue import CallQueue
 from balsadb.client.core.shard.session_keeper import SessionKeeper
 from balsadb.client.core.shard.wrong_shard import check_shard
@@ -94,14 +95,18 @@ class RetryRule:
             call.is_open = False
             self._withdraw(call)
         elif call.session is not None and is_of_used_number(other.refusal):
-            call.session.expect(call.sequence)
             call.send_by = inf  # the session answers, and nothing runs
-            self._queue.requeue([call])
+            self._resume(call, call.session)
         elif call.session is not None and self._context.now >= other.deadline and not self._runs_out(call):
-            call.session.expect(call.sequence)
-            self._queue.requeue([call])
+            self._resume(call, call.session)
         else:
             self._queue.fail(call, self._gave_up(call))
+
+    def _resume(self, call: Call, session: Session) -> None:
+        """Queue a call again that has waited outside the queue, where a spread could not move it."""
+        session.expect(call.sequence)
+        self._queue.requeue([call])
+        self._context.is_settling = True
 
     def refused(self, refusal: Refusal, error_class: ErrorClass) -> bool:
         """Handle an error reply that counts as of `error_class`, and tell whether to send its call again."""

@@ -31,8 +31,6 @@ class Placement:
     """The calls of one `Router`, from the first spread on."""
 
     def __init__(self, context: Context, main: ShardClient, add_client: Callable[[], ShardClient]) -> None:
-        self.is_settling = False
-        """True while calls may be misplaced."""
         self._context = context
         self._main = main
         self._add_client = add_client
@@ -45,7 +43,7 @@ class Placement:
         """Take the shards of the selected database, and the state of the main client's connection."""
         if spread != self._spread:
             self._spread = spread
-            self.is_settling = True
+            self._context.is_settling = True
         old = self._handshake
         new = self._main.connector.handshake
         if old.logins != new.logins or old.state != new.settings or old.database != new.database:
@@ -56,7 +54,7 @@ class Placement:
         client = self._client_for(command)
         call = (client or self._main).queue.submit(command, deadline, owner, ordered, once)
         call.holder = client
-        if client is None and not self.is_settling:
+        if client is None and not self._context.is_settling:
             self._main.queue.withdraw_newest(call)
             self._divide(call)
         return call
@@ -114,10 +112,11 @@ class Placement:
         clients = self._clients()
         queued = [(call, one) for one in clients for call in one.queue.queued() if _is_movable(call)]
         asking = {call for call, _ in queued if self._must_ask(call)}
-        self.is_settling = bool(asking) or any(self._has_sent_misplaced(client) for client in clients)
+        is_settling = bool(asking) or any(self._has_sent_misplaced(client) for client in clients)
+        self._context.is_settling = is_settling
         for client in self._clients():
-            client.restrict(asking if self.is_settling else None)
-        if not self.is_settling:
+            client.restrict(asking if is_settling else None)
+        if not is_settling:
             for client in clients:
                 client.queue.withdraw(_is_movable)
             self._move(sorted(queued, key=lambda pair: pair[0].serial))
