@@ -7,7 +7,8 @@ import time
 
 import pytest
 
-from balsadb.redis import Connection, ConnectionPool, Redis, failover, sockets
+from balsadb.client.core.session import DEFAULT_TTL, RENEWALS
+from balsadb.redis import Connection, ConnectionPool, NotApplied, Redis, failover, sockets
 
 pytestmark = pytest.mark.slow
 
@@ -69,3 +70,33 @@ def test_connecting_uses_up_the_timeout_of_the_first_command_only(url, monkeypat
         assert connection.read_response() == [b"list", b"x"]
     connection.disconnect()
     assert timeouts == pytest.approx([400, 1000], abs=100)
+
+
+def test_a_call_that_has_timed_out_awaits_no_login_for_the_renewal_of_its_session(cluster, url, monkeypatch):
+    monkeypatch.setattr(sockets, "topologies", {})
+    client = Redis.from_url(url, socket_timeout=2, single_connection_client=True)
+    client.incr("n")
+    conversation = client.connection._conversation
+    conversation.leave_direct_path()
+    driver = conversation.driver
+    after_timeout = []
+    dial = Connection._dial
+
+    def noting(connection, address, seconds):
+        after_timeout.append(conversation._commands.has_ended)
+        return dial(connection, address, seconds)
+
+    monkeypatch.setattr(Connection, "_dial", noting)
+    driver.core.status.session.renewed_at -= DEFAULT_TTL / RENEWALS
+    try:
+        for node in cluster.nodes:
+            cluster.pause(node)
+        driver.cluster.fell_silent(driver.core.status.server, time.monotonic())  # the write awaits a login
+        with pytest.raises(NotApplied):
+            client.incr("n")
+    finally:
+        for node in cluster.nodes:
+            cluster.resume(node)
+        client.close()
+    assert after_timeout
+    assert not any(after_timeout)

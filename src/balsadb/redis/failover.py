@@ -253,10 +253,9 @@ class Conversation:
 
     def _is_sent(self) -> bool:
         commands = self._commands
-        if commands.queued or self.driver.has_work:
-            return False
-        # A session's renewal may wait for longer.
-        return not self.driver.core.status.has_unsent or commands.is_idle
+        if commands.is_idle:  # what is left belongs to the session's renewal, which may wait for longer
+            return True
+        return not (commands.queued or self.driver.has_work or self.driver.core.status.has_unsent)
 
     # ------------------------------------------------------------------ reading
 
