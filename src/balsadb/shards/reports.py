@@ -18,7 +18,7 @@ NOTIFICATIONS = "keyspace notifications"
 HOME_REPLACED_REASON = "this shard's home was replaced by another cluster"
 HOME_REPLACED_ADVICE = (
     "Use the cluster at home's addresses, and stop this shard's nodes. They keep their data for "
-    "balsadb restore DATA-DIR --one-shard, and serve again if the old home comes back."
+    "balsadb restore DIR DIR ... --without home, and serve again if the old home comes back."
 )
 ABANDONED_REASON = "this node has the old data of a shard that was abandoned"
 ABANDONED_ADVICE = "Started with --shard, it sets that data aside and joins the shard again."
