@@ -8,6 +8,8 @@ from installed import require, require_package
 
 SOON_MS = 60_000
 """What must show on a page shows within this time, or the test fails."""
+ALLOW_TEST_PORTS = "--explicitly-allowed-ports=10080"
+"""Chromium blocks this one of the ports that a `LocalCluster` may get."""
 
 
 def expect(*arguments):
@@ -28,7 +30,7 @@ def browser():
         # Without its sandbox, because tests may run as root, where it has none.
         # No `close`, which has no time limit. Playwright's own end kills a Chromium that hangs after 30 s.
         yield playwright.chromium.launch(
-            executable_path=program, args=["--no-sandbox", "--disable-dev-shm-usage"]
+            executable_path=program, args=["--no-sandbox", "--disable-dev-shm-usage", ALLOW_TEST_PORTS]
         )
 
 
