@@ -47,6 +47,19 @@ def test_a_connection_that_was_open_before_is_not_refused(proxy):
     assert is_refused(proxy.connect(), WRITE)
 
 
+def test_a_connection_that_opens_just_before_a_client_gives_up_is_not_refused(proxy):
+    give_up(proxy, "INCRBY m 1")  # so that new connections are compared at all
+    first = proxy.connect()
+    first.ask("SET a 1", "SET b 1")
+    proxy.node.is_slow = True
+    assert not first.ask(WRITE, seconds=0.5)
+    other = proxy.connect()  # uvloop's clock counts milliseconds, and so may not advance either
+    first.client.end()
+    proxy.node.is_slow = False
+    assert not is_refused(other, WRITE)
+    assert is_refused(proxy.connect(), WRITE)
+
+
 @pytest.mark.parametrize("first", ["GET n", "INCRBY m 1", "SELECT 1"])
 def test_a_connection_that_begins_otherwise_is_not_refused(proxy, first):
     give_up(proxy, WRITE)

@@ -75,7 +75,7 @@ class ClientPolicy(Policy):
         self._new: NewConnection | None = None
         self._may_share = True
         if clients.resends is not None and clients.resends.departures:
-            self._new = NewConnection(clients.resends, settings, clients.upstreams.clock())
+            self._new = NewConnection(clients.resends, settings)
 
     def attach(self, pipeline: Pipeline, blocker: Blocker) -> None:
         """Take the parts that are made with this policy."""

@@ -74,7 +74,8 @@ class _Write:
 class Departure:
     """The unanswered writes of one client that has given up."""
 
-    def __init__(self, state: ConnectionState, stop: Callable[[], None], now: float) -> None:
+    def __init__(self, number: int, state: ConnectionState, stop: Callable[[], None], now: float) -> None:
+        self.number = number
         self.writes: deque[_Write] = deque()
         self.state = state
         self.stop = stop
@@ -94,6 +95,8 @@ class Resends:
     def __init__(self, cluster: ClusterMap) -> None:
         self.departures: dict[int, list[Departure]] = {}
         """By the fingerprint of their first write."""
+        self.last_number = 0
+        """That of the latest departure. The clock is too coarse to order departures and new connections."""
         self._cluster = cluster
         self._count = 0
 
@@ -105,17 +108,18 @@ class Resends:
         is_harmless = all(is_idempotent(argv) for call in writes for argv in commands_of(call.command))
         if is_harmless or self._count >= DEPARTURES_MAX:
             return None
-        departure = Departure(state, stop, now)
+        self.last_number += 1
+        departure = Departure(self.last_number, state, stop, now)
         for call in writes:
             departure.add(call)
         self.departures.setdefault(departure.writes[0].fingerprint, []).append(departure)
         self._count += 1
         return departure
 
-    def take(self, fingerprint: int, opened_at: float, now: float) -> Departure | None:
-        """Remove and return a client that left at this write before a connection was opened."""
+    def take(self, fingerprint: int, last_number: int, now: float) -> Departure | None:
+        """Remove and return a client that left at this write, among the departures up to `last_number`."""
         for departure in self.departures.get(fingerprint, []):
-            if departure.left_at <= opened_at and now <= departure.ends_at:
+            if departure.number <= last_number and now <= departure.ends_at:
                 self.departures[fingerprint].remove(departure)
                 return departure
         return None
@@ -144,12 +148,12 @@ class Resends:
 class NewConnection:
     """Compares the first commands of a new connection with the writes that clients have left before."""
 
-    def __init__(self, resends: Resends, state: ConnectionState, now: float) -> None:
+    def __init__(self, resends: Resends, state: ConnectionState) -> None:
         self.is_over = False
         """True once no further command can be a resend."""
         self._resends = resends
         self._state = state
-        self._opened_at = now
+        self._last_number = resends.last_number
         self._departure: Departure | None = None
 
     def is_resend(self, command: Command, now: float) -> bool:
@@ -159,7 +163,7 @@ class NewConnection:
             return False
         fingerprint = _fingerprint(self._state, command)
         if self._departure is None:
-            self._departure = self._resends.take(fingerprint, self._opened_at, now)
+            self._departure = self._resends.take(fingerprint, self._last_number, now)
         departure = self._departure
         if departure is None or now > departure.ends_at or departure.writes[0].fingerprint != fingerprint:
             self.is_over = True

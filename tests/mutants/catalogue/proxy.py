@@ -139,7 +139,7 @@ PROXY_BUGS = (
             "proxy.policy:ClientPolicy.submit",
             "self._new is not None and self._is_resend(self._new, command)",
             "(resends := self._clients.resends) and not self.state.has_left"
-            " and self._is_resend(NewConnection(resends, self._settings, self.now), command)",
+            " and self._is_resend(NewConnection(resends, self._settings), command)",
         ),
         (
             "proxy.policy:ClientPolicy.share",
