@@ -71,6 +71,18 @@ def test_an_older_connection_and_a_later_command_are_innocent():
             innocent.answered(REFUSED)
 
 
+def test_a_transaction_that_only_reads_counts_as_a_read():
+    scene = Scene()
+    reading = [b"MULTI"], GET, [b"EXEC"]
+    scene.leave(*reading)
+    with pytest.raises(SafetyViolation, match="no resend"):
+        scene.connect(*reading).answered(REFUSED)
+    scene.leave(SET, INCR)
+    resend = scene.connect(SET, *reading, INCR)
+    for reply in (REFUSED, b"OK", b"QUEUED", [b"1"], REFUSED):
+        resend.answered(reply)
+
+
 def test_a_command_may_fail_only_in_an_outage_and_not_for_a_worker():
     Scene().connect(INCR).answered(DOWN)
     for client in Scene(is_flawless=True).connect(INCR), Scene(for_workers=True).connect(INCR):

@@ -28,11 +28,15 @@ REFUSED = ErrorReply(b"UNKNOWN " + RESENT.encode())
 
 _SET_UP = b"SELECT", b"PING"
 _BLOCKING = b"BLPOP", b"XREAD"
-_NO_WRITES = *_SET_UP, *_BLOCKING, b"GET", b"LLEN", b"WATCH", b"UNWATCH"
+_NO_WRITES = *_SET_UP, *_BLOCKING, b"GET", b"LLEN", b"WATCH", b"UNWATCH", b"MULTI", b"EXEC", b"DISCARD"
 _IDEMPOTENT = b"SET", b"HSET"
 
 Request: TypeAlias = list[list[bytes]]
 """A command, or the commands of a transaction."""
+
+
+def _is_write(request: Request) -> bool:
+    return any(command[0] not in _NO_WRITES for command in request)
 
 
 def _is_of_worker(command: list[bytes]) -> bool:
@@ -130,7 +134,7 @@ class Transcript:
         self.send_by = max(contract.clock(), self.active_at + DEPARTED_SECONDS)
         self.has_given_up |= self.has_waited
         contract.seen["reset" if is_reset else "gave up" if self.has_waited else "half-closed"] += 1
-        writes = [one for command, one in self.due if command is one[-1] and one[0][0] not in _NO_WRITES]
+        writes = [one for command, one in self.due if command is one[-1] and _is_write(one)]
         has_stalled = contract.clock() >= self.active_at + GIVE_UP_SECONDS
         if has_stalled and any(write[0][0] not in _IDEMPOTENT for write in writes):
             self.departure = Departure(contract.clock(), writes)
@@ -169,7 +173,7 @@ class Transcript:
         if self._refusals == 1:
             contract.refused.append(request)
         count = 1 + next(place for place, one in enumerate(requests) if one is request)
-        writes = requests[:1] + [one for one in requests[1:count] if one[0][0] not in _NO_WRITES]
+        writes = requests[:1] + [one for one in requests[1:count] if _is_write(one)]
         since = contract.clock() - (GUARD_SECONDS if contract.is_flawless else GUARD_SECONDS_MAX)
         similar = [one for one in self._earlier if one.writes[0] == requests[0]]
         is_resend = any(one.at >= since and one.writes[: len(writes)] == writes for one in similar)
