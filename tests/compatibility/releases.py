@@ -15,6 +15,7 @@ RELEASES = {
     "0.4.0": "5e8db8bb",
     "0.5.0": "30176924",
     "0.6.0": "d1159cd7",
+    "0.7.0": "31a79c84",
 }
 """The commit of each, oldest first."""
 LAST = list(RELEASES)[-1]

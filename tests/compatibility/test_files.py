@@ -164,7 +164,9 @@ def test_large_values_are_apart_from_their_keys_in_a_state_and_after_a_restore(t
             assert len(state[b"dlarge hash"]) < 100
 
 
-@pytest.mark.parametrize(("name", "level", "version"), [("v0.4.0", 4, 7), ("v0.5.0", 5, 8), ("v0.6.0", 6, 9)])
+@pytest.mark.parametrize(
+    ("name", "level", "version"), [("v0.4.0", 4, 7), ("v0.5.0", 5, 8), ("v0.6.0", 6, 9), ("v0.7.0", 7, 10)]
+)
 def test_a_state_with_a_checksum_and_appliers_is_among_them(tmp_path, name, level, version):
     held = inspect(str(unpack(HERE / name, tmp_path))).state.bookkeeping
     assert (held.version, held.level) == (version, level)

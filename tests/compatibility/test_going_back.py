@@ -24,9 +24,9 @@ from e2e.test_ancestors import lineage
 from e2e.test_backup import balsadb, succeed
 from kit.waiting import wait_until
 
-LEVELS = {"0.5.0": 5, "0.6.0": 6}
+LEVELS = {"0.5.0": 5, "0.6.0": 6, "0.7.0": 7}
 """The feature level of each release that a cluster can go back to."""
-STATE_VERSIONS = {"0.5.0": 8, "0.6.0": 9}
+STATE_VERSIONS = {"0.5.0": 8, "0.6.0": 9, "0.7.0": 10}
 pytestmark = pytest.mark.slow
 
 

@@ -48,7 +48,7 @@ def test_our_own_commands_name_the_first_release_that_had_them():
         assert since == next((one for one in lists if f"redis {name}(" in lists[one]), __version__), name
 
 
-@pytest.mark.parametrize(("version", "level"), [("0.5.0", 5), ("0.6.0", 6)])
+@pytest.mark.parametrize(("version", "level"), [("0.5.0", 5), ("0.6.0", 6), ("0.7.0", 7)])
 def test_a_command_that_a_release_lacks_is_unknown_at_its_level(version, level):
     listed = (HERE / "surfaces" / f"{version}.txt").read_text()
     known = [
@@ -79,12 +79,13 @@ def test_the_step_counts_of_a_release_are_unchanged(version, level, tmp_path):
 
 
 @pytest.mark.extra
-def test_the_step_counts_of_level_6_are_those_of_0_6_0(tmp_path):
-    """That release has no file of them, so its code measures them."""
+@pytest.mark.parametrize(("version", "level"), [("0.6.0", 6), ("0.7.0", 7)])
+def test_the_step_counts_of_levels_6_and_7_are_those_of_their_releases(version, level, tmp_path):
+    """These releases have no file for their level, so their code measures the counts."""
     meter = "tests/kv/script_steps.py"
-    environment = os.environ | {"PYTHONPATH": str(sources("0.6.0", tmp_path, meter))}
+    environment = os.environ | {"PYTHONPATH": str(sources(version, tmp_path, meter))}
     pinned = (ROOT / "tests/kv/steps/level_6.txt").read_text()
-    words = [sys.executable, "-P", tmp_path / meter, "6"]
+    words = [sys.executable, "-P", tmp_path / meter, str(level)]
     assert subprocess.check_output(words, input=pinned, env=environment, text=True) == pinned
 
 

@@ -215,7 +215,8 @@ def test_the_release_opens_what_this_version_has_written_beside_it(release, tmp_
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("version", "later", "state", "records"), [("0.4.0", "v0.5.0", 7, 4), ("0.6.0", "level-7", 9, 6)]
+    ("version", "later", "state", "records"),
+    [("0.4.0", "v0.5.0", 7, 4), ("0.6.0", "v0.7.0", 9, 6), ("0.7.0", "level-8", 10, 7)],
 )
 def test_the_release_refuses_the_data_and_the_backup_of_the_next_level(
     release, later, state, records, tmp_path

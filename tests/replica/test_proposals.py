@@ -311,7 +311,7 @@ def test_a_cluster_goes_to_the_highest_level_that_all_members_know():
         (2, 0, 3),
         (TYPES, TYPES, 6),
         (ROBUST, ROBUST, 7),
-        (NEWEST + 1, NEWEST, 10),
+        (NEWEST + 1, NEWEST, 11),
     ):
         rig.replica.levels[1] = known
         push = Request(ConnectionOrder(), RequestKind.WRITE, [[b"RPUSH", b"%d" % known, b"x"]], [], 1, 3)

@@ -426,8 +426,8 @@ def test_older_nodes_can_read_everything_until_there_is_a_user():
     batch = decode_batch(asked)
     assert isinstance(batch, CallerBatch)
     assert batch.askers == [Caller(0, 1, b"alice", 5)]
-    with pytest.raises(UnknownFormat, match="format 8 and this BalsaDB reads format 7 at most"):
-        decode_batch(b"\x08" + asked[1:])
+    with pytest.raises(UnknownFormat, match="format 9 and this BalsaDB reads format 8 at most"):
+        decode_batch(b"\x09" + asked[1:])
 
 
 def test_a_script_that_only_reads_has_the_rights_of_its_user(ruled):

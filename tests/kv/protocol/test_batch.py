@@ -27,7 +27,7 @@ def test_a_batch_comes_back_as_it_was(node, boot, sequence, commands):
 
 def test_an_unknown_version_stops_the_node_with_a_sentence():
     payload = bytes([FORMAT_VERSION + 1]) + encode_batch(1, 1, 1, [])[1:]
-    with pytest.raises(UnknownFormat, match=r"format 7 .* Start a newer BalsaDB") as caught:
+    with pytest.raises(UnknownFormat, match=r"format 8 .* Start a newer BalsaDB") as caught:
         decode_batch(payload)
     assert isinstance(caught.value, LocalFault)
 

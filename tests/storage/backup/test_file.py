@@ -210,7 +210,7 @@ RECORD = encode_record((b"v", 7, 0))
         ([(b"da", b"short")], {}, "has no revision"),
         ([(b"da", encode_record((b"v", 10, 0)))], {}, "a record of entry 10 is in a state of entry 9"),
         ([(b"da", RECORD)], {"keys": 2}, "1 keys in 1 blocks are announced"),
-        ([(b"da", RECORD)], {"state_version": 8}, "its records have version 8"),
+        ([(b"da", RECORD)], {"state_version": 9}, "its records have version 9"),
         ([(b"da", encode_record((b"", 9, 0, 5))[:-1])], {}, "has no deadline"),
         ([(b"da", RECORD)], {"index": "nine"}, "the description makes no sense"),
         ([1, 2], {}, "a block makes no sense"),

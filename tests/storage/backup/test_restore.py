@@ -142,7 +142,8 @@ def test_users_and_libraries_come_back(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("level", "records", "state"), [(0, 2, 3), (3, 3, 6), (4, 4, 7), (5, 5, 8), (6, 6, 9), (7, 7, 10)]
+    ("level", "records", "state"),
+    [(0, 2, 3), (3, 3, 6), (4, 4, 7), (5, 5, 8), (6, 6, 9), (7, 7, 10), (8, 8, 11)],
 )
 def test_backup_and_state_have_the_oldest_version_that_knows_their_level(tmp_path, level, records, state):
     make_state(tmp_path / "state", RECORDS, metadata(len(RECORDS), level=level))

@@ -46,9 +46,11 @@ LENIENT: Final = 6
 """Feature level 6: a script's garbage does not count towards its memory, and RESTORE reads newer JSON."""
 SOUND: Final = 7
 """Feature level 7: no two keys share pages."""
-AGREED: Final = (TYPES, ROBUST, TRANSPARENT, LENIENT, SOUND)
+LEVEL_8: Final = 8
+"""Feature level 8, that of release 0.8.0."""
+AGREED: Final = (TYPES, ROBUST, TRANSPARENT, LENIENT, SOUND, LEVEL_8)
 """The feature levels that a leader can raise its cluster to once all members support them, ascending."""
-NEWEST: Final = SOUND
+NEWEST: Final = LEVEL_8
 """The highest level that this version supports."""
 HELD_FROM: Final = TRANSPARENT
 """A cluster at this level or above stays there until its upgrade is finished. A lower one rises by itself.
@@ -60,6 +62,7 @@ FIRST_RELEASES: Final = {
     TRANSPARENT: "0.5.0",
     LENIENT: "0.6.0",
     SOUND: "0.7.0",
+    LEVEL_8: "0.8.0",
 }
 """The oldest release that supports each level."""
 UNSHARED: Final = NEWEST + 1

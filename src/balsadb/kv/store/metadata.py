@@ -7,20 +7,16 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
-from balsadb.kv.protocol.features import LENIENT, ROBUST, SOUND, TRANSPARENT
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.usage import PlainUsage
 from balsadb.lua import Kept
 from balsadb.util.messagepack import Decoder
 
-STATE_VERSION: Final = 10
+_VERSION_ABOVE_LEVEL: Final = 3
+"""From `features.TYPES` on, each feature level has its own state format version, which is so much higher."""
+STATE_VERSION: Final = NEWEST + _VERSION_ABOVE_LEVEL
 """Newest version of the on-disk state format. A node that finds an unknown version stops with an error
 message."""
-STATE_VERSION_WITHOUT_SOUND: Final = 9
-"""The state format version until the cluster reaches `features.SOUND`. It has the newest layout."""
-STATE_VERSION_WITHOUT_LENIENT: Final = 8
-"""The state format version until the cluster reaches `features.LENIENT`. It has the newest layout."""
-STATE_VERSION_WITHOUT_TRANSPARENT: Final = 7
-"""The state format version until the cluster reaches `features.TRANSPARENT`. It has the newest layout."""
 STATE_VERSION_WITHOUT_ROBUST: Final = 6
 """The state format version until the cluster reaches `features.ROBUST`. Older nodes can read this format."""
 STATE_VERSION_WITHOUT_TYPES: Final = 4
@@ -112,10 +108,6 @@ def encode_metadata(metadata: StateMetadata) -> bytes:
 
 def version_of(users: bytes, level: int) -> int:
     """Return the oldest format version that can represent the state."""
-    if level >= LENIENT:
-        return STATE_VERSION if level >= SOUND else STATE_VERSION_WITHOUT_SOUND
-    if level >= TRANSPARENT:
-        return STATE_VERSION_WITHOUT_LENIENT
     if level:
-        return STATE_VERSION_WITHOUT_TRANSPARENT if level >= ROBUST else STATE_VERSION_WITHOUT_ROBUST
+        return level + _VERSION_ABOVE_LEVEL
     return STATE_VERSION_WITHOUT_TYPES if users else STATE_VERSION_WITHOUT_USERS

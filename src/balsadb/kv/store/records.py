@@ -6,6 +6,7 @@ import struct
 from typing import Final, TypeAlias
 
 from balsadb.errors import LocalFault
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.pages import Page, Value, decode_page
 from balsadb.kv.store.stubs import MARK, decode_stub
 
@@ -29,17 +30,9 @@ _DEADLINE_MS: Final = 3
 StringRecord: TypeAlias = tuple[bytes, int, int] | tuple[bytes, int, int, int]
 """The record of a string."""
 
-RECORDS_VERSION: Final = 7
-"""Newest version of the record format. A backup's format depends only on this, not on
-`metadata.STATE_VERSION`."""
-RECORDS_VERSION_WITHOUT_SOUND: Final = 6
-"""The record format version until the cluster reaches `features.SOUND`. It has the newest layout."""
-RECORDS_VERSION_WITHOUT_LENIENT: Final = 5
-"""The record format version until the cluster reaches `features.LENIENT`. It has the newest layout."""
-RECORDS_VERSION_WITHOUT_TRANSPARENT: Final = 4
-"""The record format version until the cluster reaches `features.TRANSPARENT`. It has the newest layout."""
-RECORDS_VERSION_WITHOUT_ROBUST: Final = 3
-"""The record format version until the cluster reaches `features.ROBUST`."""
+RECORDS_VERSION: Final = NEWEST
+"""Newest version of the record format. From `features.TYPES` on, the version is the feature level. A backup's
+format depends only on this, not on `metadata.STATE_VERSION`."""
 RECORDS_VERSION_WITHOUT_TYPES: Final = 2
 """The record format version until the cluster reaches `features.TYPES`."""
 

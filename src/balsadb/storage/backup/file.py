@@ -26,15 +26,11 @@ import msgspec
 
 from balsadb.errors import DataError, LocalFault, StorageError
 from balsadb.kv.protocol.event_classes import KNOWN_CLASSES
-from balsadb.kv.protocol.features import LENIENT, ROBUST, SOUND, TRANSPARENT, features_at
+from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from balsadb.kv.state.cluster_settings import ClusterSettings, are_valid
 from balsadb.kv.store.records import (
     RECORDS_VERSION,
-    RECORDS_VERSION_WITHOUT_LENIENT,
-    RECORDS_VERSION_WITHOUT_ROBUST,
-    RECORDS_VERSION_WITHOUT_SOUND,
-    RECORDS_VERSION_WITHOUT_TRANSPARENT,
     RECORDS_VERSION_WITHOUT_TYPES,
     decode_record,
     holds_stub,
@@ -195,20 +191,6 @@ def write_backup(
     return summary
 
 
-def _records_version(level: int) -> int:
-    """Return the record format version for a feature level.
-
-    A release rejects a backup with a version that it does not know.
-    """
-    if level >= LENIENT:
-        return RECORDS_VERSION if level >= SOUND else RECORDS_VERSION_WITHOUT_SOUND
-    if level >= TRANSPARENT:
-        return RECORDS_VERSION_WITHOUT_LENIENT
-    if level >= ROBUST:
-        return RECORDS_VERSION_WITHOUT_TRANSPARENT
-    return RECORDS_VERSION_WITHOUT_ROBUST if level else RECORDS_VERSION_WITHOUT_TYPES
-
-
 def describe(store: State, created_ms: Millis) -> BackupInfo:
     """Return the header for a backup of a state. Raises StorageError if there is none, or only a shard's."""
     metadata = store.metadata
@@ -220,7 +202,7 @@ def describe(store: State, created_ms: Millis) -> BackupInfo:
     has_settings = features_at(metadata.level).settings_in_backups
     parts = store.parts if isinstance(store, MergedState) else [Part(store)]
     return BackupInfo(
-        state_version=_records_version(metadata.level),
+        state_version=metadata.level or RECORDS_VERSION_WITHOUT_TYPES,
         cluster_id=decode_configuration(configuration).cluster_id if configuration else b"",
         index=metadata.index,
         term=metadata.term,
