@@ -211,8 +211,10 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
 
     def _stop(self) -> list[asyncio.Future[None]]:
         """Fail all calls, and return the futures to await until the connections have closed."""
+        if self._sockets is not None:
+            return self._sockets.stop()
         self._core.close()
-        return [] if self._sockets is None else self._sockets.stop()
+        return []
 
     async def _end_session(self) -> None:
         if (sockets := self._sockets) is None:

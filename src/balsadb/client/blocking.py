@@ -263,6 +263,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
             self._others.remove(other)
             # Close the connection, so that the server pops no element for the interrupted call.
             other._let_go()
+            other.core.stop_waiting(time.monotonic())
             raise
         self._idle.append(other)
         return reply

@@ -202,6 +202,7 @@ class Driver:
             cause = error.__context__ if isinstance(error.__context__, OSError) else OSError(str(error))
             core.connect_failed(number, describe_failure(cause), monotonic(), is_lasting(cause))
         except BaseException:
+            core.stop_waiting(monotonic())
             core.left(number, "a call was interrupted", monotonic())
             raise
         else:
@@ -239,6 +240,7 @@ class Driver:
 
     def forget(self, reason: str) -> None:
         """Tell the core that all sockets are being closed. The caller holds the lock."""
+        self.core.stop_waiting(monotonic())
         self.core.disconnect(reason)
         self.main.forget()
         self._actions.clear()

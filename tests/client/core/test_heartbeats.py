@@ -1,5 +1,7 @@
 """How the Clerk's core tells a silent server from a busy one, and keeps the order of retried calls."""
 
+import pytest
+
 from balsadb.client.core.call import ClerkOptions
 from balsadb.client.core.connection.connection import GRACE_SECONDS
 from balsadb.client.core.router import Router
@@ -133,3 +135,56 @@ def test_a_connection_that_is_being_set_up_stays_with_a_server_that_has_just_ans
         play.core.pin(True)
         play.submit(READ)
         assert play.actions()[-1] == expected
+
+
+def another_core(play):
+    """Replace the core with one that shares only its map, as a frontend does after an interruption."""
+    play.core = Router(SERVERS, play.core.options, Highest(), secure=True, cluster=play.core.cluster)
+
+
+def cancel_after(play, seconds):
+    """Give a call up while its connection gets no answer, and return where that has gone."""
+    another_core(play)
+    play.submit(READ)
+    (action,) = play.actions()
+    play.core.stop_waiting(play.now + seconds)
+    play.now += seconds
+    return action.removeprefix("connect ")
+
+
+@pytest.mark.parametrize("pause", [0, 3600])
+@pytest.mark.parametrize(("seconds", "calls"), [(0.0625, 12), (0.3, 3), (50, 2)])
+def test_the_waits_of_cancelled_calls_add_up_to_a_silence(seconds, calls, pause):
+    play = Play(heartbeat_timeout=0.7)
+    tried = ""
+    for _ in range(3 * calls + 2):
+        tried += cancel_after(play, seconds)
+        play.now += pause
+    assert tried == "a" * calls + "b" * calls + "c" * calls + "ab"
+
+
+def test_waits_at_the_same_time_count_once():
+    play = Play(heartbeat_timeout=0.7)
+    for _ in range(10):
+        assert cancel_after(play, 0.3) == "a"
+        play.now -= 0.3
+
+
+def test_a_server_that_answers_another_connection_is_not_silent():
+    working, _ = started(READ)
+    play = Play(heartbeat_timeout=0.7)
+    play.core = working.core
+    for _ in range(10):
+        assert cancel_after(play, 0.3) == "a"
+        working.now = play.now
+        working.reply(b"$-1\r\n")
+        working.submit(READ)
+        assert working.actions() == ["send 0 read"]
+
+
+def test_cancelled_commands_are_no_sign_of_silence():
+    play, _ = started(READ)
+    for _ in range(10):
+        play.now += 0.15
+        play.core.stop_waiting(play.now)
+    assert cancel_after(play, 0) == "a"

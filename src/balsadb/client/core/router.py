@@ -177,6 +177,13 @@ class Router:
             return parts[0] if parts else None
         return Whole(Call(parts[0].command, Kind.PLAIN, parts[0].deadline, owner), parts, list).call
 
+    def stop_waiting(self, now: float) -> None:
+        """Report that the frontend is about to give up all connections, so that their silence is not lost."""
+        self._context.now = now
+        for connection in list(self._connections.values()):
+            if not (connection.is_open or connection.received_bytes):
+                self._clients[connection.shard].cursor.waited_in_vain(connection.address, connection.began_at)
+
     def close(self) -> None:
         """Fail all pending calls, and close all connections."""
         self.has_work = True
@@ -257,7 +264,9 @@ class Router:
     def login_timed_out(self, number: int, now: float) -> None:
         """Report that such a login got no answer, before `connect_failed`."""
         if (connection := self._find(number, now)) is not None:
-            self._clients[connection.shard].cursor.fell_silent(connection.address)
+            cursor = self._clients[connection.shard].cursor
+            cursor.waited_in_vain(connection.address, connection.began_at)
+            cursor.fell_silent(connection.address)
 
     def received(self, number: int, data: bytes, now: float) -> None:
         """Report bytes received on connection `number`."""

@@ -93,6 +93,7 @@ class AsyncSockets:
 
     def stop(self) -> list[asyncio.Future[None]]:
         """Fail all calls, and return the futures to await until the connections have closed."""
+        self.core.stop_waiting(self.loop.time())
         self.core.close()
         tasks: list[asyncio.Task[None]] = list(self._opening.values())
         connections: list[Connection] = list(self._open.values())

@@ -126,6 +126,7 @@ class SimulatedSockets:
 
     def stop(self) -> None:
         """Close the core and its connections."""
+        self._core.stop_waiting(self._loop.time())
         self._core.close()
         self._turn()
 

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 from balsadb.client.core.call import Address
 from balsadb.client.core.cluster.hello import Hello, Origin, ShardRow
 from balsadb.client.core.cluster.lineage import Sightings
+from balsadb.client.core.cluster.unanswered import Unanswered
 from balsadb.client.protocol.history import History
 from balsadb.kv.protocol.hash_slots import SLOTS
 
@@ -122,6 +123,7 @@ class ClusterMap:
         """The spread databases. Replaced, never modified."""
         self.silent: dict[Address, float] = {}
         """When each server was last found silent. Replaced, never modified."""
+        self.unanswered = Unanswered()
         self._log = log
         self._warn: Callable[[str], object] | None = warn or log
         self._versions = count(1)
@@ -187,6 +189,7 @@ class ClusterMap:
                 asked.history.id = origin.id
         if (refresh or not asked.members) and 0 < len(hello.members) <= MEMBERS_MAX:
             asked.members = hello.members
+            self.unanswered.forget(hello.members[0])
             self._changed()
         return asked
 
@@ -231,6 +234,7 @@ class ClusterMap:
         """Record a successful handshake."""
         if address not in shard.reachable:
             shard.reachable = frozenset([address, *[one for one in shard.reachable if one in shard.members]])
+        self.unanswered.forget(address)
         if address in self.silent:
             self.silent = {one: at for one, at in self.silent.items() if one != address}
 

@@ -39,6 +39,7 @@ class Cursor:
         self.has_contact = False
         """True once a server has replied, or has named this shard."""
         self._context = context
+        self._unanswered = cluster.unanswered
         self.configured = configured
         self._suits_any_shard = False
         self._enter(cluster.root, configured)
@@ -130,10 +131,13 @@ class Cursor:
         if guide is not None:
             self._guide = None
             return guide
-        if self.cluster.silent and not self._has_failed_round():
+        if (self.cluster.silent or self._unanswered.waits) and not self._has_failed_round():
             at = self.servers.index(self._candidate)
-            self._candidate = min(self.servers[at:] + self.servers[:at], key=self.silent_at)
+            self._candidate = min(self.servers[at:] + self.servers[:at], key=self._avoided_since)
         return self._candidate
+
+    def _avoided_since(self, address: Address) -> float:
+        return max(self.silent_at(address), self._unanswered.silent_at(address))
 
     def prefer(self, address: Address) -> None:
         """Try this server next, unless it has left the list."""
@@ -206,9 +210,11 @@ class Cursor:
         if failure in (Failure.TEMPORARY, Failure.LASTING):
             self.shard.sightings.note_gone(address, self._context.now)
 
-    def succeeded(self) -> None:
-        """Reset the backoff, because a command got a final reply."""
+    def succeeded(self, address: Address) -> None:
+        """Reset the backoff, because a command got a final reply from a server."""
         self._attempts = 0
+        if self._unanswered.waits:
+            self._unanswered.forget(address)
         if self._silences:
             self._silences = 0
             self.patience = self._find_patience()
@@ -262,6 +268,11 @@ class Cursor:
         self._silences += 1
         self.patience = self._find_patience()
         self.cluster.fell_silent(address, self._context.now)
+
+    def waited_in_vain(self, address: Address, since: float) -> None:
+        """Record that the client has given up on a handshake, to which the server has sent nothing."""
+        if self._unanswered.add(address, since, self._context.now, self.handshake_timeout()):
+            self.cluster.fell_silent(address, self._context.now)
 
     def silent_at(self, address: Address) -> float:
         """Return when any connection has last found a server silent; minus infinity if none has lately."""

@@ -81,6 +81,7 @@ class Connection:
         A call that has timed out stays here, so that its late reply is not matched to the next one.
         """
         self.received_bytes = 0
+        self.began_at = context.now
         self.heard_at = 0.0
         """Start of the current silence: the last receipt of data, or the first send after being idle."""
         self.lost_for = ""

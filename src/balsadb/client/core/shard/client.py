@@ -197,7 +197,7 @@ class ShardClient:
             self.queue.requeue(again)
             connections.drain(connection)
         if verdict & _SERVES:
-            self.cursor.succeeded()
+            self.cursor.succeeded(connection.address)
         if verdict & _FAILS:
             self.rule.work_stopped()
             if connection is connections.current:

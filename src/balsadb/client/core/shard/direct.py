@@ -80,7 +80,7 @@ class DirectPath:
             session.note_reply(self._sequence, data, self.used_at, now)
             session.answered(self._sequence)
         self._connection.heard(now)
-        self._cursor.succeeded()
+        self._cursor.succeeded(self._connection.address)
         return True
 
     def end(self, now: float, timeout: float, owner: object = None) -> Call | None:
