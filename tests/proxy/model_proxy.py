@@ -1,6 +1,7 @@
 """The proxy in front of a model of one node, without sockets, and with a clock that the test moves."""
 
 import random
+from math import inf
 
 from balsadb.client.core.call import Close, Connect, Send
 from balsadb.proxy.client import ProxyClient
@@ -12,6 +13,7 @@ from proxy.wire import encoded
 
 STEP_SECONDS = 0.05
 TIMEOUT = 30.0
+"""For a proxy that is given one."""
 LAG_SECONDS = 2.0
 
 
@@ -118,7 +120,7 @@ class Driver:
 
 
 class ModelProxy:
-    def __init__(self, for_workers=False, timeout=TIMEOUT, resend_guard=True):
+    def __init__(self, for_workers=False, timeout=inf, resend_guard=True):
         self.node = Node()
         self.events = []
         self._now = 1.0

@@ -1,5 +1,7 @@
 """No element is lost to a client that has given up on its blocking pop."""
 
+from math import inf
+
 import pytest
 
 from balsadb.proxy.put_back import next_attempt, put_back
@@ -9,9 +11,9 @@ from proxy.wire import Wire
 QUEUE = {b"jobs": b"job"}
 
 
-@pytest.fixture(params=[False, True], ids=["default", "for workers"])
+@pytest.fixture(params=[inf, TIMEOUT], ids=["default", "with a timeout"])
 def model(request):
-    return ModelProxy(for_workers=request.param)
+    return ModelProxy(timeout=request.param)
 
 
 @pytest.fixture
@@ -115,7 +117,7 @@ def test_an_element_returns_to_the_end_at_which_its_user_may_push(model, consume
 @pytest.mark.parametrize("seconds", [0, 1])
 @pytest.mark.parametrize("leaves", [False, True])
 def test_a_pop_is_undone_after_the_proxys_own_timeout(seconds, is_down, leaves):
-    model = ModelProxy()
+    model = ModelProxy(timeout=TIMEOUT)
     node = model.node
     node.data.update(QUEUE)
     node.fails_after_pop = True

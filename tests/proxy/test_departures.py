@@ -1,5 +1,7 @@
 """Clients that half-close or give up, and a proxy that stops, at exact moments of an outage."""
 
+from math import inf
+
 import pytest
 
 from balsadb.client.core.call import Call
@@ -11,12 +13,12 @@ from proxy.wire import encoded
 QUEUED_WRITE = "SCAN 0", "INCRBY n 1"
 
 
-@pytest.fixture
-def proxy():
-    return ModelProxy()
+@pytest.fixture(params=[inf, TIMEOUT], ids=["default", "with a timeout"])
+def proxy(request):
+    return ModelProxy(timeout=request.param)
 
 
-@pytest.fixture
+@pytest.fixture(params=[inf, TIMEOUT], ids=["default", "with a timeout"])
 def writer(proxy):
     """A client whose own connection has a session."""
     program = proxy.connect()
@@ -101,7 +103,8 @@ def test_a_limit_on_sending_reaches_the_parts_of_a_divided_call():
     assert [part.send_by for part in parts] == [3.0, 3.0]
 
 
-def test_a_failed_set_up_shortens_no_other(proxy):
+def test_a_failed_set_up_shortens_no_other():
+    proxy = ModelProxy(timeout=TIMEOUT)
     first, second = proxy.connect(), proxy.connect()
     proxy.node.is_down = True
     assert first.ask("CLIENT SETNAME a", seconds=TIMEOUT + 1).startswith(b"-LOADING")

@@ -1,6 +1,7 @@
-"""Workers wait for the end of an outage, and other clients get their error."""
+"""Workers wait for room on full disks, and other clients get their error."""
 
 import json
+from math import inf
 
 import pytest
 
@@ -48,23 +49,11 @@ def test_other_refusals_reach_a_worker(proxy, refusal, commands):
     assert worker.ask(*commands).startswith(refusal)
 
 
-@pytest.mark.parametrize("timeout", [TIMEOUT, 45.0, 600.0])
-def test_the_session_of_any_client_outlasts_the_timeout(timeout):
-    proxy = ModelProxy(timeout=timeout)
-    assert proxy.connect().ask("INCRBY n 1") == b":1\r\n"
-    [session] = proxy.node.sessions.values()
-    assert session.ttl_ms >= 2000 * timeout
-
-
-def test_a_worker_outwaits_the_timeout_in_a_session_that_lasts(proxy):
+def test_a_worker_waits_for_room_no_longer_than_a_chosen_timeout():
+    proxy = ModelProxy(timeout=5.0)
     worker = rq_worker(proxy)
-    worker.ask("INCRBY n 1")
-    assert [session.ttl_ms for session in proxy.node.sessions.values()] == [3_600_000]
-    proxy.node.is_down = True
-    assert not worker.ask("INCRBY n 1")
-    assert proxy.connect().ask("INCRBY n 1", seconds=2 * TIMEOUT).startswith(b"-CLUSTERDOWN")
-    proxy.node.is_down = False
-    assert worker.read() == b":2\r\n"
+    assert waits(proxy, worker)
+    assert worker.read(5).endswith(FULL)
 
 
 @pytest.mark.parametrize("is_down", [False, True])
@@ -81,7 +70,6 @@ def task(parent):
     return json.dumps({"body": "m" * 50_000, "headers": {"id": "2", "root_id": "1", "parent_id": parent}})
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "expected"),
     [
@@ -90,8 +78,6 @@ def task(parent):
         (["HSET", "prefix:unacked", "tag", json.dumps([{"properties": {"delivery_tag": "tag"}}])], True),
         (["HSET", "chat:unacked", "17", "hello"], False),
         (["SET", "unacked_mutex", "token", "NX", "PX", "300000"], True),
-        (["BRPOP", "celery", "celery\x06\x169", "1"], True),
-        (["BRPOP", "jobs", "405"], False),
         (["LPUSH", "celery", task("1")], True),
         (["LPUSH", "celery", task(None)], False),
         (["LPUSH", "comments", json.dumps({"parent_id": "1"})], False),
@@ -103,21 +89,10 @@ def task(parent):
 )
 def test_a_connection_is_a_workers_by_its_own_commands(proxy, words, expected):
     program, other = proxy.connect(), proxy.connect()
-    proxy.node.is_down = True
     program.client.feed(encode_command([word.encode() for word in words]))
-    assert other.ask("GET a", seconds=2 * TIMEOUT).startswith(b"-CLUSTERDOWN")
-    assert (program.is_connected and not program.read()) == expected
-    assert proxy.connect().ask("GET a", seconds=TIMEOUT + 1).startswith(b"-CLUSTERDOWN")
-
-
-@pytest.mark.parametrize("for_workers", [False, True])
-def test_the_flag_for_workers_is_advised_once(for_workers):
-    proxy = ModelProxy(for_workers)
-    proxy.connect().ask("SET a 1")
-    assert not proxy.events
-    rq_worker(proxy)
-    rq_worker(proxy)
-    assert ["--for-workers" in fields["message"] for _, fields in proxy.events] == [True] * (not for_workers)
+    assert program.read()
+    assert waits(proxy, program) == expected
+    assert not waits(proxy, other)
 
 
 @pytest.mark.parametrize("is_worker", [False, True])
@@ -133,19 +108,21 @@ def test_a_worker_is_told_of_an_unknown_outcome_like_any_client(proxy, is_worker
 
 
 @pytest.mark.parametrize(
-    ("commands", "reply"),
+    ("commands", "is_held"),
     [
-        (["SADD _kombu.binding.q old"], b":0\r\n"),
-        (["SADD _kombu.binding.q new"], FULL),
-        (["MULTI", "SADD _kombu.binding.q old", "EXEC"], b"+OK\r\n+QUEUED\r\n*1\r\n:0\r\n"),
-        (["MULTI", "SADD _kombu.binding.q old", "SADD _kombu.binding.r old", "EXEC"], FULL),
-        (["MULTI", "SADD _kombu.binding.q old", "SET a 1", "EXEC"], FULL),
+        (["SADD _kombu.binding.q new"], True),
+        (["MULTI", "SADD _kombu.binding.q new", "SADD _kombu.binding.r new", "EXEC"], True),
+        (["MULTI", "SADD _kombu.binding.q new", "SET a 1", "EXEC"], False),
+        (["SADD tags new"], False),
     ],
 )
-def test_an_existing_queue_can_be_declared_on_full_disks(proxy, commands, reply):
-    proxy.node.data[b"_kombu.binding.q"] = b"old"
+def test_the_declaration_of_a_queue_waits_for_room(proxy, commands, is_held):
+    program = proxy.connect()
     proxy.node.refusal = FULL
-    assert proxy.connect().ask(*commands).endswith(reply)
+    assert program.ask(*commands).endswith(FULL) != is_held
+    proxy.node.refusal = b""
+    assert program.read(5).endswith(b":1\r\n") == is_held
+    assert not waits(proxy, program)
 
 
 @pytest.mark.parametrize(
@@ -192,10 +169,11 @@ def test_a_job_popped_as_the_outage_begins_is_delivered_or_put_back(proxy, secon
     assert worker.client.is_closed != is_delivered
 
 
-@pytest.mark.parametrize("is_worker", [False, True])
+@pytest.mark.parametrize("timeout", [TIMEOUT, inf])
 @pytest.mark.parametrize(("seconds", "is_sent"), [(15, True), (25, False)])
-def test_an_overdue_pop_is_not_sent(proxy, is_worker, seconds, is_sent):
-    consumer = rq_worker(proxy) if is_worker else proxy.connect()
+def test_an_overdue_pop_is_not_sent(timeout, seconds, is_sent):
+    proxy = ModelProxy(timeout=timeout)
+    consumer = proxy.connect()
     proxy.node.data[b"jobs"] = b"job"
     proxy.node.is_down = True
     consumer.ask("BLPOP jobs 1", seconds=seconds)

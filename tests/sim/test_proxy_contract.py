@@ -7,7 +7,6 @@ import pytest
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.workloads.proxy.contract import REFUSED, Contract, Transcript
-from balsadb.sim.workloads.proxy.socket import WORKER
 
 INCR, GET, SET = [b"INCR", b"k"], [b"GET", b"k"], [b"SET", b"k", b"1"]
 DOWN = ErrorReply(b"CLUSTERDOWN gave up")
@@ -83,19 +82,12 @@ def test_a_transaction_that_only_reads_counts_as_a_read():
         resend.answered(reply)
 
 
-def test_a_command_may_fail_only_in_an_outage_and_not_for_a_worker():
-    Scene().connect(INCR).answered(DOWN)
-    for client in Scene(is_flawless=True).connect(INCR), Scene(for_workers=True).connect(INCR):
-        with pytest.raises(SafetyViolation):
-            client.answered(DOWN)
+def test_a_command_may_fail_only_in_an_outage_and_with_a_timeout():
+    Scene(timeout=1.0).connect(INCR).answered(DOWN)
+    with pytest.raises(SafetyViolation, match="healthy cluster"):
+        Scene(timeout=1.0, is_flawless=True).connect(INCR).answered(DOWN)
     with pytest.raises(SafetyViolation, match="has not waited"):
-        Scene().connect(WORKER).answered(DOWN)
-
-
-def test_a_command_before_that_of_a_worker_may_fail_unless_the_proxy_is_for_workers():
-    Scene().connect(GET, WORKER).answered(DOWN)
-    with pytest.raises(SafetyViolation, match="has not waited"):
-        Scene(for_workers=True).connect(GET, WORKER).answered(DOWN)
+        Scene().connect(INCR).answered(DOWN)
 
 
 def test_only_a_client_that_has_given_up_may_lose_its_replies():

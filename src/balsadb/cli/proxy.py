@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import Annotated
 
 import typer
@@ -32,14 +33,14 @@ def proxy(
         ),
     ] = None,
     timeout: Annotated[
-        float,
+        float | None,
         typer.Option(
             metavar="SECONDS",
             envvar="BALSADB_PROXY_TIMEOUT",
             min=0.01,
-            help="How long a command waits while the cluster is down.",
+            help="Fail a command after this long in an outage. By default it waits until its client leaves.",
         ),
-    ] = 30.0,
+    ] = None,
     max_clients: Annotated[
         int,
         typer.Option(
@@ -59,7 +60,7 @@ def proxy(
         typer.Option(
             "--for-workers",
             envvar="BALSADB_PROXY_FOR_WORKERS",
-            help="All clients are job workers, whose commands wait until an outage is over.",
+            help="Let every client's writes wait for room on full disks, and ignore --timeout.",
         ),
     ] = False,
     resend_guard: Annotated[
@@ -95,7 +96,7 @@ def proxy(
             listen,
             http_listen,
             tls,
-            timeout,
+            timeout or inf,
             max_clients,
             insecure,
             for_workers,

@@ -9,8 +9,7 @@
     put_back.py      the commands that undo a pop
     stopping.py      the replies of a proxy that stops
     resends.py       the resend guard
-    workers.py       the commands by which Celery and RQ are known
-    declarations.py  lets Celery declare an existing queue on full disks
+    workers.py       what Celery and RQ need on full disks, and after a restore
     role.py          makes a node's replies those of a primary
     probe.py         asks whether the cluster serves, and whether it needs a password
     server.py        the listener, client sockets and memory limits

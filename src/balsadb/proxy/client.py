@@ -12,7 +12,7 @@ from balsadb.client.failover.connection import FailoverConnection
 from balsadb.client.failover.routes import NEAR_COMMANDS
 from balsadb.client.failover.state import ConnectionState
 from balsadb.proxy.clients import Clients
-from balsadb.proxy.policy import LINGER_SECONDS, ClientPolicy
+from balsadb.proxy.policy import ClientPolicy
 from balsadb.proxy.resends import is_dry_run
 from balsadb.proxy.states import CLOSED, DISMISSED, DRAINING, GONE, OPEN, REFUSING, Event
 from balsadb.proxy.stopping import MAY_HAVE_RUN, answer_as_not_run, fail_calls
@@ -77,8 +77,6 @@ class ProxyClient:
         self.connection = FailoverConnection(settings, self.policy, clients.by_id)
         self.waits = Waits(clients, self.connection.pipeline, self.policy)
         self.policy.attach(self.connection.pipeline, self.waits)
-        if clients.for_workers:
-            self.policy.wait_like_a_worker()
 
     @property
     def is_closed(self) -> bool:
@@ -126,8 +124,7 @@ class ProxyClient:
         self._parsed_bytes = (self._parsed_bytes if queued else 0) + (before + len(data) if commands else 0)
         for argv in commands:
             if argv[0] in _SIGNS and not self.policy.is_worker and is_of_worker(argv):
-                self.policy.wait_like_a_worker()
-                self._clients.note_worker()
+                self.policy.is_worker = True
         self.connection.enqueue(commands)
         if parser.error is not None or parser.hostile:
             self._drop_input()
@@ -248,6 +245,7 @@ class ProxyClient:
             if self.waits.open_pop() is not None:
                 self.waits.report_loss("the proxy has given up before the cluster answered")
             self._drop_input()
+            self.policy.give_up_shared()
             self.connection.close()
             self._own.retire()
             self._output.close()
@@ -260,8 +258,6 @@ class ProxyClient:
             self._follow_restore(now)
         elif policy.state is DRAINING and now >= self._drain_until:
             self.stop()
-        elif policy.is_worker and policy.state.has_left and self._waits_in_vain(now):
-            self.close()
         if connection.has_ended or now >= connection.repeat_at:
             self.advance()  # another client may have ended it
 
@@ -275,13 +271,6 @@ class ProxyClient:
         is_busy = not connection.is_idle or now < policy.answered_at + WAITED_SECONDS
         if not (policy.is_worker and is_busy) or connection.is_blocked or now >= self._drain_until:
             self.stop_when_idle()
-
-    def _waits_in_vain(self, now: float) -> bool:
-        """Tell whether the oldest call will not be sent again, and has no element to put back."""
-        due = self.connection.replies.due
-        if not due or self.waits.open_pop() is not None:
-            return False
-        return now > due[0].call.send_by + LINGER_SECONDS and _is_unserved(due[0].call)
 
     def advance(self) -> None:
         """Pass on the replies that have arrived, and run further commands."""

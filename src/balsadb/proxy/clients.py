@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final, Protocol
+from typing import Protocol
 
 from balsadb.client.failover.connection import FailoverConnection
 from balsadb.proxy.resends import Resends
 from balsadb.proxy.upstreams import Upstreams
-
-_ADVICE: Final = (
-    "a job worker uses this proxy; give workers a proxy with --for-workers, or an outage can cost them a job"
-)
 
 
 class Log(Protocol):
@@ -37,21 +33,14 @@ class Clients:
         self.by_id: dict[bytes, FailoverConnection] = {}
         self.commands = 0
         self.failures = 0
-        """Number of commands that the cluster did not answer in time."""
+        """Number of commands that the cluster did not answer in time, or before their clients left."""
         self.refused_resends = 0
         self._log = log
-        self._has_seen_worker = False
 
     def warn(self, event: str, database: int, reason: str) -> None:
         """Log what has happened to a client's command."""
         if self._log is not None:
             self._log(event, database=database, reason=reason)
-
-    def note_worker(self) -> None:
-        """Advise --for-workers, once."""
-        if self._log is not None and not self._has_seen_worker:
-            self._has_seen_worker = True
-            self._log("worker", message=_ADVICE)
 
     def sweep(self) -> None:
         """Do what no event prompts. Call this periodically."""

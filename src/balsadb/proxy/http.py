@@ -43,7 +43,7 @@ class ProxyCollector(Collector):
             ("commands", "Commands received.", proxy.clients.commands),
             ("retries", "Commands sent again.", upstreams.retries),
             ("moves", "Times that a connection left its node.", upstreams.moves),
-            ("failures", "Commands answered with CLUSTERDOWN or UNKNOWN.", proxy.clients.failures),
+            ("failures", "Commands that got no reply from the cluster.", proxy.clients.failures),
             ("refused_resends", "Writes that the resend guard has refused.", proxy.clients.refused_resends),
             ("dropped_clients", "Clients refused or closed because of a limit.", proxy.dropped),
         ):

@@ -23,16 +23,16 @@ from balsadb.client.failover.state import SUBSCRIBING, ConnectionState, Identity
 from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.errors import NotApplied, OutcomeUnknown, SessionExpired
 from balsadb.proxy.clients import Clients
-from balsadb.proxy.declarations import check_declaration
 from balsadb.proxy.resends import RESENT, SET_UP, Departure, NewConnection
 from balsadb.proxy.role import TELL_ROLE, as_primary
 from balsadb.proxy.states import DISMISSED, GONE, OPEN, Event, State, following
-from balsadb.proxy.workers import is_rq_record
+from balsadb.proxy.upstreams import LONG_SESSION_SECONDS
+from balsadb.proxy.workers import is_declaration, is_rq_record
 
 LINGER_SECONDS: Final = 3.0
 """How long a command is sent after its client may have gone. A node tries for about as long."""
-LONG_SESSION_SECONDS: Final = 3600.0
-"""The TTL of the sessions of workers and of put-backs. An outcome is unknown after a longer freeze."""
+DEPARTED_SECONDS: Final = 2 * LINGER_SECONDS
+"""The timeout of such a command, which allows for the reply to its last attempt."""
 SHARED_BYTES_MAX: Final = 16 * 1024
 """A larger command never goes to a shared connection."""
 
@@ -62,7 +62,8 @@ class ClientPolicy(Policy):
         self.edited = TELL_ROLE
         self.shows_moves = False
         self.state: State = OPEN
-        self.is_worker = False
+        self.is_worker = clients.for_workers
+        """If set, its writes wait for room on full disks."""
         self.answered_at = 0.0
         """When one of its commands last finished; 0 if none has."""
         self.restores = clients.upstreams.cluster.replacements
@@ -88,17 +89,9 @@ class ClientPolicy(Policy):
         self.state = following(former, event)
         self.is_held = self.is_held or not self.state.starts_commands
         if self.state.has_left:
-            self.timeout = self._clients.upstreams.timeout
+            self.timeout = min(self.timeout, DEPARTED_SECONDS)
             self.stop_sharing()
         return self.state is not former
-
-    def wait_like_a_worker(self) -> None:
-        """Let further commands wait for the end of an outage."""
-        self.is_worker = True
-        self.stop_sharing()
-        self.lengthen_sessions()
-        if not self.state.has_left:
-            self.timeout = inf
 
     def lengthen_sessions(self) -> None:
         """Send further writes in a session that outlasts a long outage."""
@@ -106,9 +99,24 @@ class ClientPolicy(Policy):
         self.core.end_session(self.now)
 
     def linger(self, calls: list[Call], since: float) -> None:
-        """Limit the attempts of the calls in flight, now that the client has left."""
+        """Limit the calls in flight, now that the client has left. `Waits` ends those that block."""
         for call in calls:
             limit_sending(call, min(call.send_by, (self.now if call.wait else since) + LINGER_SECONDS))
+            if call.wait is None:
+                self._shorten(call, self.now + DEPARTED_SECONDS)
+
+    def give_up_shared(self) -> None:
+        """End the call that a closed client has on a shared connection, which outlives the client."""
+        replies = self.pipeline.replies
+        if replies.is_shared:
+            limit_sending(replies.due[0].call, -inf)
+            self._shorten(replies.due[0].call, self._clients.upstreams.clock() + LINGER_SECONDS)
+
+    def _shorten(self, call: Call, deadline: float) -> None:
+        if self._identity is not None and self.pipeline.replies.is_shared:
+            self._clients.upstreams.shorten(self._identity, call, deadline)
+        else:
+            self.core.shorten(call, deadline)
 
     def may_have_written(self) -> bool:
         """Tell whether a write of the unfinished pipeline may have run."""
@@ -187,11 +195,10 @@ class ClientPolicy(Policy):
 
     def repeat_seconds(self, call: Call) -> float:
         """A worker's write waits for room on the disks. RQ's records are stored again after a restore."""
-        if not self.is_worker:
-            return 0.0
+        if has_met_full_disks(call):
+            return self.timeout if self.is_worker or is_declaration(call.command) else 0.0
         # Once the session has expired, the first attempt can't run after the second.
-        is_lost = isinstance(call.error, SessionExpired) and is_rq_record(call.command)
-        return inf if is_lost or has_met_full_disks(call) else 0.0
+        return self.timeout if isinstance(call.error, SessionExpired) and is_rq_record(call.command) else 0.0
 
     def ends_at(self, call: Call) -> bool:
         """Return False: the client gets the error."""
@@ -200,9 +207,12 @@ class ClientPolicy(Policy):
     def answer(self, finished: Pending, replies: list[bytes]) -> list[bytes]:
         """Return what the client gets for a call."""
         call = finished.call
-        if call.error is not None:
-            return check_declaration(self.pipeline, finished, replies)
-        if replies and not call.command.is_transaction and call.command.name in TELL_ROLE:
+        if (
+            replies
+            and call.error is None
+            and not call.command.is_transaction
+            and call.command.name in TELL_ROLE
+        ):
             return [as_primary(call.command.name, call.reply)]
         return replies
 

@@ -13,6 +13,7 @@ import socket
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
+from math import inf
 from ssl import SSLContext
 from typing import Final, cast
 
@@ -69,7 +70,7 @@ class ProxyConfig:
     """HOST:PORT, or the path of a Unix socket."""
     http_listen: str | None = None
     tls: TlsSetting = None
-    timeout: float = 30.0
+    timeout: float = inf
     max_clients: int = descriptors.CLIENTS_WANTED
     insecure: bool = False
     for_workers: bool = False
@@ -90,7 +91,7 @@ class Proxy:
         self._tls = _watch_files(config.tls)
         self.upstreams = Upstreams(
             config.servers,
-            config.timeout,
+            inf if config.for_workers else config.timeout,
             self._tls is not None,
             random.SystemRandom(),
             self.loop.time,
@@ -210,10 +211,14 @@ class Proxy:
             connection.client.sweep(now)
 
     async def _sweep(self) -> None:
+        trouble = ""
         while True:
             self.clients.sweep()
             self._sweep_clients()
             self._limit_buffers()
+            if self.upstreams.trouble and not trouble:  # a client that waits gets no error to tell why
+                event_log.say("waiting", "warning", reason=self.upstreams.trouble)
+            trouble = self.upstreams.trouble
             members = self.upstreams.cluster.root.members
             if members and members[0] != self._leader:
                 self._leader = members[0]

@@ -14,17 +14,23 @@ from typing import Any, Final, Protocol, TypeAlias
 from balsadb.client.core.call import Address, Call, ClerkOptions, Random
 from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
-from balsadb.client.core.session import LONG_TIMEOUT, outlasting_ttl
+from balsadb.client.core.session import LONG_TIMEOUT
 from balsadb.client.core.spread.whole import Whole
 from balsadb.client.failover.replies import LARGE_REPLY_BYTES
 from balsadb.client.failover.state import ANONYMOUS, Identity
 from balsadb.client.protocol.encoding import NOTHING, Command, Kind
 from balsadb.client.protocol.handshake import Handshake
+from balsadb.errors import NotApplied
+from balsadb.kv.protocol.limits import SESSION_TTL_MS_MAX
 
 IDLE_SECONDS: Final = 30.0
 """A shared connection that was not used for this long is closed."""
 LATE_BACKOFF_SECONDS: Final = 1.0
 """The backoff in a long outage, in which the attempts of all waiting clients would occupy the proxy."""
+LONG_SESSION_SECONDS: Final = SESSION_TTL_MS_MAX / 1000
+"""The TTL of a session that must outlast an outage. An outcome is unknown after a longer freeze."""
+OWN_SECONDS: Final = 10.0
+"""The timeout of the calls that the proxy makes for itself, which would otherwise pile up in an outage."""
 OPTIONS: Final = ClerkOptions(fail_fast=False, backoff_max=0.25)
 """The proxy bounds the calls of each client itself."""
 
@@ -76,11 +82,11 @@ class Upstream:
         self._is_retired = False
         self._driver = pool.drive(core, self._deliver)
 
-    def submit(self, command: Command, owner: Owner | None) -> Call:
+    def submit(self, command: Command, owner: Owner | None, seconds: float = OWN_SECONDS) -> Call:
         """Queue a command on a shared connection."""
         now = self.used_at = self._pool.clock()
         self._driver.wake()
-        return self.core.submit(command, now + self._pool.timeout, owner)
+        return self.core.submit(command, now + seconds, owner)
 
     def wake(self) -> None:
         """Let the core act, if it has been given anything to do."""
@@ -146,11 +152,13 @@ class Upstreams:
         cluster: ClusterMap | None = None,
     ) -> None:
         self.timeout = timeout
-        """How long a command is retried while no node works on it, in seconds."""
+        """How long a command is retried while no node works on it, in seconds. It may be infinite."""
         self.clock = clock
         self.drive = drive
         self.cluster = cluster or ClusterMap()
         self.all: dict[Upstream, None] = {}
+        self.trouble = ""
+        """Why no node has answered the latest question for the members; empty if one has."""
         self._reading: dict[Identity, Upstream] = {}
         self._writing: dict[Identity, Upstream] = {}
         self._servers = servers
@@ -161,6 +169,7 @@ class Upstreams:
         self._asks_as = ANONYMOUS
         """The latest identity, which asks for the members while no client is active."""
         self._asked_at = -inf
+        self._asked: Call | None = None
 
     @property
     def moves(self) -> int:
@@ -188,7 +197,14 @@ class Upstreams:
             if not (core.status.server or core.status.has_calls or core.status.was_shut_out):
                 upstream.submit(NOTHING, None)
             return None
-        return upstream.submit(command, owner)
+        return upstream.submit(command, owner, self.timeout)
+
+    def shorten(self, identity: Identity, call: Call, deadline: float) -> None:
+        """Bring forward the deadline of a call that `share` has returned."""
+        upstream = (self._reading if call.command.kind is Kind.READ else self._writing).get(identity)
+        if upstream is not None:
+            upstream.core.shorten(call, deadline)
+            upstream.wake()
 
     def shared(self, identity: Identity, writes: bool = False) -> Upstream:
         """Return the shared connection for the reads or the writes of an identity."""
@@ -209,10 +225,10 @@ class Upstreams:
         core = Router(
             self._servers, self._options, self._random, secure=self._secure, cluster=self.cluster, raw=True
         )
-        core.extend_deadlines(self.timeout)
+        core.extend_deadlines(min(self.timeout, LONG_TIMEOUT))  # a departed client's call must end
         core.set_late_backoff(LATE_BACKOFF_SECONDS)
         if self.timeout > LONG_TIMEOUT:
-            core.lengthen_sessions(outlasting_ttl(self.timeout))
+            core.lengthen_sessions(LONG_SESSION_SECONDS)
         upstream = Upstream(self, core, client)
         self.all[upstream] = None
         return upstream
@@ -233,10 +249,15 @@ class Upstreams:
                 if now >= upstream.used_at + IDLE_SECONDS and not upstream.core.status.has_calls:
                     del by_identity[identity]
                     upstream.retire()
+        asked = self._asked
+        if asked is not None and asked.done:
+            self.trouble = str(asked.error) if isinstance(asked.error, NotApplied) else ""
+            self._asked = None
         if now >= self._asked_at + 2 * self._options.leader_interval:
             self._asked_at = now
             # This also keeps a connection open for the first command of the next client.
-            self.shared(self._asks_as).submit(NOTHING, None)
+            call = self.shared(self._asks_as).submit(NOTHING, None)
+            self._asked = self._asked or call
 
     def close(self) -> None:
         """Close all connections."""

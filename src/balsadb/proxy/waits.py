@@ -15,10 +15,11 @@ from balsadb.client.protocol.encoding import Command, Kind, unchecked
 from balsadb.client.protocol.history import Pin
 from balsadb.errors import CommandError, NotApplied
 from balsadb.proxy.clients import Clients
-from balsadb.proxy.policy import LONG_SESSION_SECONDS, ClientPolicy
+from balsadb.proxy.policy import ClientPolicy
 from balsadb.proxy.put_back import POPS, next_attempt, put_back
 from balsadb.proxy.states import Event
 from balsadb.proxy.stopping import NOT_RUN
+from balsadb.proxy.upstreams import LONG_SESSION_SECONDS
 
 OVERDUE_SECONDS: Final = 20.0
 """A blocking command ends this long after its own timeout. kombu leaves soon, and mishandles a reply then."""
@@ -50,7 +51,7 @@ class Waits:
             pin = Pin(is_fixed=False)
             command.pin = pin
             then = partial(self._popped, argv, pin, policy.has_written)
-            self._wanted_until = overdue_at if policy.is_worker else inf
+            self._wanted_until = overdue_at
         call = policy.submit(command)
         limit_sending(call, min(call.send_by, overdue_at))
         if is_pop and call.wait is not None:

@@ -1,4 +1,8 @@
-"""All that the proxy knows of Celery and RQ, whose workers exit or lose their job at an error."""
+"""All that the proxy knows of Celery and RQ, whose workers exit or lose their job at an error.
+
+An outage only delays a client. But full disks refuse a write at once, which other programs rely on, and a
+restore leaves the outcome of a write unknown.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +21,10 @@ SIGNS: Final[dict[bytes, list[tuple[bytes, int, re.Pattern[bytes] | None]]]] = {
         (b"unacked", -1, re.compile(rb'"delivery_tag": "')),  # a message that a Celery worker has taken
     ],
     b"SET": [(b"unacked_mutex", -1, None)],  # a Celery worker's first write
-    b"BRPOP": [(b"", -2, re.compile(rb"\x06\x16\d+$"))],  # kombu's queue for a priority
     b"LPUSH": [(b"", -1, re.compile(rb'"root_id": "[^"]+", "parent_id": "'))],  # a Celery task's successor
     b"PUBLISH": [(b"celery-task-meta-", -1, re.compile(rb'"date_done": "'))],  # a Celery task's result
 }
-"""The commands that only workers send: a part of the key, and the position and pattern of an argument."""
+"""The writes that only workers send: a part of the key, and the position and pattern of an argument."""
 
 
 def is_of_worker(argv: list[bytes]) -> bool:
@@ -33,11 +36,10 @@ def is_of_worker(argv: list[bytes]) -> bool:
     return False
 
 
-def declared_bindings(command: Command) -> list[list[bytes]]:
-    """Return the keys and members with which a write declares a queue of Celery, if it does nothing else."""
+def is_declaration(command: Command) -> bool:
+    """Tell whether a write only declares queues of Celery, as a task does before it sends its successor."""
     commands = _small(command)[1:-1] if command.is_transaction else _small(command)
-    declares = all(len(argv) == 3 and argv[0] == b"SADD" and b"_kombu." in argv[1] for argv in commands)
-    return [argv[1:] for argv in commands] if declares else []
+    return bool(commands) and all(argv[0] == b"SADD" and b"_kombu." in argv[1] for argv in commands)
 
 
 def is_rq_record(command: Command) -> bool:

@@ -43,10 +43,14 @@ OUTAGE_BUGS = (
         focus=OUTAGES,
     ),
     mutant(
-        "a worker's command times out in the proxy",
+        "a command times out in a proxy that has no timeout",
         "S3",
         60,
-        ("proxy.policy:ClientPolicy.wait_like_a_worker", "self.timeout = inf", "pass"),
+        (
+            "proxy.policy:ClientPolicy.__init__",
+            "clients.upstreams.timeout",
+            "min(clients.upstreams.timeout, 1.0)",
+        ),
         focus=OUTAGES,
     ),
     mutant(

@@ -120,6 +120,15 @@ class Router:
             call.wait.end()
             (call.holder or self._main).queue.shorten(call, deadline)
 
+    def shorten(self, call: Call, deadline: float) -> None:
+        """Bring the deadline of a call forward."""
+        if isinstance(call.holder, Whole):
+            for part in call.holder.parts:
+                self.shorten(part, deadline)
+        elif not call.done:
+            self.has_work = True
+            (call.holder or self._main).queue.shorten(call, deadline)
+
     def abandon(self, call: Call) -> None:
         """Drop a call whose caller has given up. If it was not sent yet, it won't be."""
         if isinstance(call.holder, Whole):

@@ -22,7 +22,7 @@ class ProxyProgram:
     def __init__(
         self, name: str, proxy: SimulatedProxy, journal: Journal, rng: random.Random, seconds_max: float
     ) -> None:
-        """The proxy must answer within `seconds_max`, unless the program is a worker."""
+        """The proxy must answer within `seconds_max`."""
         self.name = name
         self._proxy = proxy
         self._journal = journal
@@ -33,7 +33,7 @@ class ProxyProgram:
         self._equal = rng.choice((0.0, 0.0, 0.9))
         """Probability that a write equals those of the other program."""
         self._set_up = [WORKER] * (rng.random() < 0.15)
-        self._seconds_max = inf if self._set_up or proxy.contract.for_workers else seconds_max
+        self._seconds_max = seconds_max
         self._pool = [self._connect() for _ in range(rng.choice((1, 1, 3)))]
         """The connections that were opened at the start. A resend uses them up before it opens another."""
 

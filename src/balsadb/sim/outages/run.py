@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from math import inf
 
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.sim.failures import LivenessViolation
@@ -81,12 +82,12 @@ class OutageRun:
 
     def _start_programs(self) -> SimulatedProxy:
         site, journal, rng = self.site, self.journal, self._rng
-        timeout = rng.choice((1.0, 8.0))
+        timeout = rng.choice((1.0, 8.0, inf, inf))
         proxy = SimulatedProxy(
             site, self.plan, rng, site.draw_addresses(), timeout, site.note, journal.sending
         )
         # A command does not time out while a node sends heartbeats for it.
-        seconds_max = timeout + ReplicaOptions().request_timeout_ms / 1000
+        seconds_max = proxy.contract.timeout + ReplicaOptions().request_timeout_ms / 1000
         seconds_max += self._disturbs * self.plan.outages * STALL_SECONDS_MAX
         for number in (1, 2):
             self._programs.append(ClerkProgram(f"Clerk {number}", site, journal, rng, self.plan.proxy_cuts))

@@ -62,11 +62,6 @@ class Application:
         self._set_up = [[b"SELECT", b"1"]] * workload.plan.shards + [WORKER] * (rng.random() < WORKERS)
         self.socket = self._connect()
 
-    @property
-    def is_worker(self) -> bool:
-        """Tell whether its commands never time out."""
-        return WORKER in self._set_up or self._proxy.contract.for_workers
-
     def _connect(self) -> Socket:
         return Socket(self._proxy, self._rng, self._set_up, self._timeout)
 

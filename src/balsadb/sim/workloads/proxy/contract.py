@@ -55,6 +55,7 @@ class Contract:
     """What all connections of one proxy are judged by."""
 
     clock: Callable[[], float]
+    timeout: float = inf
     for_workers: bool = False
     resend_guard: bool = True
     is_flawless: bool = False
@@ -189,12 +190,9 @@ class Transcript:
             return
         if self._contract.is_flawless:
             raise SafetyViolation("innocence", f"{command} has failed in a healthy cluster: {error}")
-        # The proxy may start a command before it has read a later one that shows a worker.
-        if not self._contract.for_workers and any(_is_of_worker(later) for later, _ in self.due):
-            return
         # An outcome can also become unknown before any timeout, as when a session is lost.
-        if self.is_worker and not (self.has_left or error.text.startswith(b"UNKNOWN ")):
-            raise SafetyViolation("proxy", f"a worker's {command} has not waited: {error}")
+        if self._contract.timeout == inf and not (self.has_left or error.text.startswith(b"UNKNOWN ")):
+            raise SafetyViolation("proxy", f"{command} has not waited: {error}")
 
     def disconnected(self) -> None:
         """Check that the proxy had a reason to close the connection."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from math import inf
 from typing import Protocol
 
 from balsadb.raft.types import NodeId
@@ -18,10 +19,10 @@ from balsadb.sim.workloads.proxy.tasks import Task, Tasks
 APPLICATIONS = 4
 FIRST_NUMBER = 101
 """The first application's number in the history, above those of all other clients."""
-TIMEOUT_SECONDS = (0.3, 1.0, 3.0)
+TIMEOUT_SECONDS = (0.3, 1.0, 3.0, inf, inf)
 """Values of the proxy's `--timeout`."""
-PATIENT_SECONDS = 30.0
-"""The timeout in a run where no call may fail."""
+PATIENT_SECONDS = (30.0, 30.0, inf)
+"""Those in a run where no call may fail."""
 RESTARTS = (0.0, 0.0, 40.0)
 """Restarts of the proxy per minute."""
 SILENCES = (0.0, 60.0, 120.0)
@@ -52,7 +53,7 @@ class ProxyProcess:
         self.book = Book()
         self._world = world
         self._rng = rng
-        timeout = PATIENT_SECONDS if plan.flawless else rng.choice(TIMEOUT_SECONDS)
+        timeout = rng.choice(PATIENT_SECONDS if plan.flawless else TIMEOUT_SECONDS)
         self.proxy = SimulatedProxy(world, plan, rng, draw_addresses(world, rng), timeout, world.note)
         self._applications: list[Application] = []
         for number in range(FIRST_NUMBER, FIRST_NUMBER + APPLICATIONS):
@@ -106,7 +107,7 @@ class ProxyProcess:
             name = "count"
         else:
             names = [name for name in self._weights if not (is_first and name in _WAITING)]
-            if application.is_worker and (self.plan.old_ports or self.plan.untagged_ports):
+            if self.proxy.contract.timeout == inf and (self.plan.old_ports or self.plan.untagged_ports):
                 names.remove("script")  # an older node's errors look the same, so it would be retried forever
             (name,) = self._rng.choices(names, [self._weights[name] for name in names])
         if name == "push" and not self.stopped:

@@ -48,7 +48,14 @@ class SimulatedProxy:
     ) -> None:
         self.outside = client_loop(world, rng)
         """The loop of the clients."""
-        self.contract = Contract(self.outside.time, rng.random() < 0.1, rng.random() < 0.85, plan.flawless)
+        for_workers = rng.random() < 0.1
+        self.contract = Contract(
+            self.outside.time,
+            inf if for_workers else timeout,
+            for_workers,
+            rng.random() < 0.85,
+            plan.flawless,
+        )
         self._note = note
         self._loop = client_loop(world, rng)
         self._world = world
@@ -56,7 +63,6 @@ class SimulatedProxy:
         self._cuts = plan.proxy_cuts
         self._rng = rng
         self._servers = servers
-        self._timeout = timeout
         self._cluster = ClusterMap()
         """Outlasts a restart, as if an operator kept the proxy's addresses current."""
         self._connections: list[Connection] = []
@@ -74,7 +80,7 @@ class SimulatedProxy:
         options = replace(OPTIONS, fail_fast=False)
         upstreams = Upstreams(
             self._servers,
-            self._timeout,
+            self.contract.timeout,
             False,
             self._rng,
             self._loop.time,
