@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 import redis
@@ -10,6 +11,7 @@ from redis.sentinel import Sentinel
 
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
+from kit.waiting import wait_until
 
 
 def sentinel(cluster, **options):
@@ -49,6 +51,22 @@ def test_writes_go_on_when_the_master_is_killed_and_subscribers_hear_of_the_next
         pass
     assert message is not None
     assert message["data"].decode() == f"mymaster {old} {new}"
+
+
+def test_a_node_that_is_asked_in_an_election_waits_for_its_winner(cluster):
+    leader = cluster.wait_leader()
+    asked, other = (node for node in cluster.nodes if node != leader)
+    address = cluster.nodes[asked].client_address
+    with redis.Redis(*parse_address(address), socket_timeout=60) as client:
+        cluster.pause(other)  # it stays connected for a while, so the election can't end before it resumes
+        cluster.kill(leader)
+        wait_until(lambda: client.info("replication")["master_link_status"] == "down")
+        with ThreadPoolExecutor(1) as pool:
+            answer = pool.submit(client.execute_command, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")
+            wait([answer], timeout=0.2)
+            assert not answer.done() or answer.result() is None
+            cluster.resume(other)
+        wait_until(lambda: client.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"))
 
 
 def test_a_password_and_other_names(tmp_path):

@@ -6,7 +6,7 @@ import pytest
 from redis._parsers.helpers import parse_sentinel_masters, parse_sentinel_slaves_and_sentinels
 
 from balsadb.kv.protocol.reply import Publication
-from balsadb.server.clients.commands.sentinel import MasterWatch
+from balsadb.server.clients.commands.sentinel import MasterWatch, awaits_leader, watched
 
 CLUSTER_ID = b"00112233445566778899aabbccddeeff"
 
@@ -27,10 +27,27 @@ def test_the_leader_is_the_master(ask):
     assert address(ask) == [b"10.0.0.2", b"7001"]
 
 
-@pytest.mark.parametrize("lost", [{"leader": 0}, {"connected": frozenset({3})}])
-def test_while_no_leader_is_heard_the_node_that_is_asked_names_itself(ask, node, lost):
-    node.becomes(**{"connected": frozenset({3}), **lost})
-    assert address(ask) == [b"10.0.0.1", b"7001"]
+@pytest.mark.parametrize("last_leader", [0, 1, 2])
+@pytest.mark.parametrize("leader", [0, 1, 2])
+@pytest.mark.parametrize("connected", [frozenset({3}), frozenset({2, 3})])
+def test_a_node_names_only_the_leader_and_its_roles_agree(ask, node, leader, last_leader, connected):
+    node.becomes(leader=leader, last_leader=last_leader, connected=connected)
+    is_named = leader in {1, *connected}
+    assert address(ask) == ([b"10.0.0.%d" % leader, b"7001"] if is_named else "null array")
+    for state in states([ask("SENTINEL", "master", "mymaster"), *ask("SENTINEL", "masters")]).values():
+        assert (state["is_sdown"], state["role-reported"] == "master") == (not is_named, is_named)
+    assert ("status=ok" in dict(watched(node.now))["master0"]) == is_named
+    assert (ask("ROLE")[0] == b"master") == (leader == 1)
+    assert (ask("HELLO")[b"role"] == b"master") == (leader == 1)
+    assert (b"role:master" in ask("INFO", "replication")) == (leader == 1)
+
+
+def test_a_question_for_the_master_waits_for_an_election_that_can_succeed(node):
+    node.becomes(leader=0, connected=frozenset({3}))
+    assert awaits_leader(node.now, b"MASTERS")
+    assert not awaits_leader(node.now, b"CKQUORUM")
+    node.becomes(connected=frozenset())
+    assert not awaits_leader(node.now, b"MASTERS")
 
 
 def test_a_node_without_a_majority_names_no_master_so_that_clients_ask_the_next_one(ask, node):
@@ -94,7 +111,7 @@ def test_subscribers_hear_of_another_master_under_each_name(node):
     node.becomes(master_names=(b"mymaster", b"cache"))
     assert told() == []
     assert told() == []
-    node.becomes(leader=3)
+    node.becomes(leader=3, connected=frozenset())
     assert told() == [
         (b"+switch-master", b"%b 10.0.0.2 7001 10.0.0.3 7001" % name) for name in (b"mymaster", b"cache")
     ]

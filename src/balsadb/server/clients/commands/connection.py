@@ -11,7 +11,7 @@ from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.auth.passwords import WRONG_PASSWORD
 from balsadb.server.clients.commands.client import SETNAME_REFUSAL, is_name
 from balsadb.server.clients.commands.listening import NO_TRACKING
-from balsadb.server.clients.commands.topology import head, sees_sentinel
+from balsadb.server.clients.commands.topology import sees_sentinel
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.login import Login
@@ -168,7 +168,7 @@ def _hello_options(argv: list[bytes]) -> dict[bytes, bytes] | ErrorReply:
 
 
 def _greeting(client: ClientState, status: NodeStatus) -> Reply:
-    role = b"master" if head(status) == status.id else b"replica"
+    role = b"master" if status.leader == status.id else b"replica"
     place: list[tuple[Reply, Reply]] = [(b"mode", REDIS_MODE), (b"role", role)]
     if sees_sentinel(client, status):
         place = [(b"mode", b"sentinel")]

@@ -1,9 +1,8 @@
 """SENTINEL: every node also answers as a Redis Sentinel that watches this cluster.
 
-Clients ask a Sentinel for "the master" and connect to the address in the reply. A node replies with the
-leader's address while it is connected to the leader; `NodeCommands` first confirms the leader with a
-linearizable read. During an election the node replies with its own address, because it accepts every command
-and holds it for the next leader. A real Sentinel would keep returning the dead master.
+Clients ask a Sentinel for "the master", connect to the address in the reply, and check it with ROLE. So a
+node names only the leader, and otherwise says that the master is down. Some clients ask only once, so
+`NodeCommands` first waits for a linearizable read, which confirms the leader or outlasts an election.
 """
 
 from __future__ import annotations
@@ -23,6 +22,7 @@ from balsadb.server.clients.context.client_state import ClientState
 SWITCH_MASTER: Final = b"+switch-master"
 """The channel on which a Sentinel announces a new master."""
 
+_ABOUT_MASTER: Final = frozenset([b"GET-MASTER-ADDR-BY-NAME", b"MASTER", b"MASTERS", b"REPLICAS", b"SLAVES"])
 _NO_SUCH_MASTER: Final = ErrorReply(b"ERR No such master with that name")
 
 _OfMaster: TypeAlias = Callable[[NodeStatus, bytes], Reply]
@@ -30,10 +30,17 @@ _OfMaster: TypeAlias = Callable[[NodeStatus, bytes], Reply]
 
 
 def master(status: NodeStatus) -> Site:
-    """Return the node that clients should connect to: the leader if it is reachable, else this node."""
+    """Return the leader if it is reachable. Otherwise this node stands for the master, and counts as down."""
     found = sites(status)
     leader = next((site for site in found if site.id == status.leader and site.port and site.connected), None)
     return leader or next(site for site in found if site.id == status.id)
+
+
+def awaits_leader(status: NodeStatus, subcommand: bytes) -> bool:
+    """Tell whether a subcommand waits for a confirmed leader. Without a majority, none can be elected."""
+    if status.leader != NO_NODE:
+        return True
+    return subcommand in _ABOUT_MASTER and not status.loading and _usable(status) >= _majority(status)
 
 
 def _named(handler: _OfMaster, unknown: Reply = _NO_SUCH_MASTER) -> Handler:
@@ -46,16 +53,13 @@ def _named(handler: _OfMaster, unknown: Reply = _NO_SUCH_MASTER) -> Handler:
 
 def _address(status: NodeStatus, name: bytes) -> Reply:
     site = master(status)
-    # If no node can be offered as the master, reply null, which makes clients ask the next Sentinel.
+    # Null makes clients ask the next Sentinel.
     return [site.host, b"%d" % site.port] if _serves(status, site) else NullArray()
 
 
 def _serves(status: NodeStatus, site: Site) -> bool:
-    """Tell whether SENTINEL may name `site` as the master.
-
-    It may if `site` is the leader, or if this node has loaded its log and is connected to a majority.
-    """
-    return site.id == status.leader or (not status.loading and _usable(status) >= _majority(status))
+    """Tell whether SENTINEL may name `site` as the master, because ROLE would say the same there."""
+    return site.id == status.leader
 
 
 def _master(status: NodeStatus, name: bytes) -> Reply:
@@ -65,7 +69,7 @@ def _master(status: NodeStatus, name: bytes) -> Reply:
         name,
         site,
         b"master" if _serves(status, site) else b"s_down,o_down,master",
-        (b"role-reported", b"master"),
+        (b"role-reported", b"master" if _serves(status, site) else b"slave"),
         (b"config-epoch", b"%d" % status.term),
         (b"num-slaves", b"%d" % len(_others(status, site.id))),
         (b"num-other-sentinels", b"%d" % len(others)),
@@ -96,7 +100,7 @@ def _replicas(status: NodeStatus, name: bytes) -> Reply:
             site,
             b"slave" if site.connected else b"s_down,slave,disconnected",
             (b"role-reported", b"slave"),
-            (b"master-link-status", b"ok" if site.connected else b"err"),
+            (b"master-link-status", b"ok" if site.connected and _serves(status, first) else b"err"),
             (b"master-host", first.host),
             (b"master-port", b"%d" % first.port),
             (b"slave-priority", b"100"),
@@ -197,7 +201,9 @@ class MasterWatch:
         former, self._told = self._told, status.leader
         if former in (NO_NODE, status.leader):
             return []
-        site = master(status)
+        site = next((one for one in sites(status) if one.id == status.leader and one.port), None)
+        if site is None:
+            return []
         old = next((other for other in _others(status, site.id) if other.id == former), site)
         places = b"%b %d %b %d" % (old.host, old.port, site.host, site.port)
         return [Publication(SWITCH_MASTER, b"%b %b" % (name, places), False) for name in status.master_names]

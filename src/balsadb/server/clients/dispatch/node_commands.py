@@ -18,12 +18,12 @@ from balsadb.kv.commands.table import COMMANDS, Command
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.protocol.wrappers import OWN_SLOTS, SLOTS_READ
-from balsadb.raft.types import NO_NODE
 from balsadb.replica.requests.relayed import AWAIT_SUBSCRIPTIONS
 from balsadb.server.clients.commands import acl, run
 from balsadb.server.clients.commands.config import logged_form
 from balsadb.server.clients.commands.connection import read_login
 from balsadb.server.clients.commands.pubsub import SUBSCRIBING, awaits_relay, confirm_relayed
+from balsadb.server.clients.commands.sentinel import awaits_leader
 from balsadb.server.clients.commands.shards import logged_change
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState, Replies
@@ -218,8 +218,8 @@ class NodeCommands:
             group.add_read([b"RAFT.RANDOMKEY", urandom(8)])
 
     def _sentinel(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
-        """Let a quorum confirm the leader first, so that a leader that has just died is not reported."""
-        if self._view.status().leader == NO_NODE:
+        """Let a quorum confirm or elect the leader first, so that one that has just died is not named."""
+        if not awaits_leader(self._view.status(), word(argv[1])):
             self._answer(group, command, argv)
         else:
             group.add_read([BARRIER])
