@@ -17,20 +17,9 @@ class Limit(NamedTuple):
     faults: tuple[Fault, ...]
     rows: tuple[str, ...]
     columns: tuple[str, ...]
-    lengths: tuple[str, ...] = ("short", "long", "session")
-    beginnings: tuple[str, ...] = BEGINNINGS
 
-
-DOWN = ("majority", "frozen", "killed", "restore")
-PAST_TIMEOUTS = ("long", "session")
-RESENDERS = ("proxy-celery",)
 
 LIMITS = (
-    Limit("R", (Fault.TWICE, Fault.DENIED), RESENDERS, DOWN, PAST_TIMEOUTS, ("during",)),
-    # A frozen node accepts a write on an open connection, and runs it later.
-    Limit("R", (Fault.TWICE, Fault.DENIED), RESENDERS, ("frozen",), PAST_TIMEOUTS),
-    # Until its first message, a task's connection looks like a producer's.
-    Limit("B", (Fault.LOST,), ("proxy-celery-threads",), DOWN, PAST_TIMEOUTS),
     # A closing channel of kombu hands the reply of its BRPOP to the pool, and then requeues that task.
     Limit("C", (Fault.TWICE,), ("proxy-celery-threads",), ("restore",)),
 )
@@ -48,14 +37,7 @@ class Cell(NamedTuple):
 
     @property
     def limits(self) -> list[Limit]:
-        return [
-            limit
-            for limit in LIMITS
-            if self.row in limit.rows
-            and self.column in limit.columns
-            and self.length in limit.lengths
-            and self.beginning in limit.beginnings
-        ]
+        return [limit for limit in LIMITS if self.row in limit.rows and self.column in limit.columns]
 
     @property
     def failures(self) -> list[Finding]:

@@ -40,12 +40,10 @@ class Deployment:
             self._servers = RealRedis(stack, directory)
         else:
             self._rows = form.rows
-            self._servers = Cluster(stack, directory, form.timeout, own_disks="full" in columns)
+            self._servers = Cluster(stack, directory, own_disks="full" in columns)
         self._workers: dict[Worker, Route] = {}
         for route in {row.route for row in self._rows.values()}:
             target = self._target(route)
-            if route.has_worker_proxy:
-                target = target._replace(url=self._servers.start_for_workers(route.database))
             for number, words in enumerate(route.workers(target)):
                 log = directory / f"worker-{route.database}-{number}.log"
                 self._workers[stack.enter_context(Worker([sys.executable, "-m", *words], log))] = route
@@ -117,6 +115,9 @@ class Deployment:
         served = [user for user in users if not user.history.exits]
         self._wait(served, lambda user: user.awaits_tasks(user.history.calls), STRAGGLER_SECONDS)
         for user in users:
+            if user.subscriber is not None:
+                user.subscriber.stop()
+                continue
             with self._servers.client(user.row.route.database) as client:
                 for call in user.history.calls:
                     call.effects = user.runs(call) or (int(client.get(call.name) or 0),)

@@ -23,7 +23,7 @@ class Form(NamedTuple):
     rows: dict[str, Row]
     lengths: dict[str, float]
     timeout: float | None
-    """Replaces the default timeouts of the libraries and the proxy. Durations are then not judged."""
+    """Replaces the default timeouts of the libraries. Durations are then not judged."""
     tries: int
     """One of so many calls must work on a healthy cluster."""
     clusters: int
@@ -33,7 +33,7 @@ class Form(NamedTuple):
         if self.timeout is not None or column not in COLUMNS:
             return Demands()
         if column == "failover":
-            return Demands(FAILOVER_PAUSE_MAX, may_fail=False)
+            return Demands(FAILOVER_PAUSE_MAX, may_fail=False, may_disconnect=False)
         is_pause = COLUMNS[column].only_delays and outage_seconds + SLACK_SECONDS < row.timeout
         seconds = row.attempts * row.timeout + (row.attempts - 1) * BACKOFF_SECONDS
         if COLUMNS[column].restarts_all:

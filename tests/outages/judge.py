@@ -29,6 +29,7 @@ class Fault(enum.StrEnum):
     ERROR = "needless error"
     STUCK = "stuck"
     EXIT = "worker exits"
+    ORDER = "out of order"
 
 
 class Finding(NamedTuple):
@@ -64,6 +65,8 @@ class History:
     after: list[Call] = field(default_factory=list)
     exits: list[str] = field(default_factory=list)
     """The last output of each of its workers that has exited."""
+    heard: list[list[str]] = field(default_factory=list)
+    """For each connection of its subscriber, the names of the calls whose messages have arrived."""
 
     @property
     def calls(self) -> list[Call]:
@@ -75,6 +78,8 @@ class Demands(NamedTuple):
 
     seconds_max: float = math.inf
     may_fail: bool = True
+    may_disconnect: bool = True
+    """Whether a subscriber may lose its connection."""
 
 
 def describe(error: BaseException) -> str:
@@ -88,7 +93,14 @@ def describe(error: BaseException) -> str:
 
 def judge(history: History, demands: Demands) -> list[Finding]:
     """Return every promise that a history breaks."""
-    findings = [Finding(fault, repr(call)) for call in history.calls for fault in _faults(call)]
+    missed = _between_connections(history)
+    findings = [
+        Finding(fault, repr(call))
+        for call in history.calls
+        for fault in _faults(call)
+        if not (fault is Fault.LOST and call.name in missed)
+    ]
+    findings += _subscriber_findings(history, demands)
     for call in (*history.within, *history.after):
         if call.seconds is not None and call.seconds > demands.seconds_max:
             findings.append(Finding(Fault.LATE, f"{call!r} may take {demands.seconds_max:g} s"))
@@ -99,6 +111,27 @@ def judge(history: History, demands: Demands) -> list[Finding]:
     if not any(call.returned and all(call.effects) for call in history.after):
         findings.append(Finding(Fault.STUCK, f"no call works after the outage: {history.after[-1:]}"))
     return findings + [Finding(Fault.EXIT, output) for output in history.exits]
+
+
+def _between_connections(history: History) -> set[str]:
+    """Return the calls whose messages may have come while a subscriber knew that it had no connection."""
+    names = [call.name for call in history.calls]
+    missed: set[str] = set()
+    for count in range(1, len(history.heard)):
+        earlier = [names.index(name) for heard in history.heard[:count] for name in heard]
+        later = [names.index(name) for heard in history.heard[count:] for name in heard]
+        missed.update(names[max(earlier, default=-1) + 1 : min(later, default=len(names))])
+    return missed
+
+
+def _subscriber_findings(history: History, demands: Demands) -> Iterator[Finding]:
+    # A call that has failed may take effect after later ones.
+    returned = [call.name for call in history.calls if call.returned]
+    places = [returned.index(name) for heard in history.heard for name in heard if name in returned]
+    if places != sorted(places):
+        yield Finding(Fault.ORDER, repr(history.heard))
+    if len(history.heard) > 1 and not demands.may_disconnect:
+        yield Finding(Fault.ERROR, f"the subscriber has lost its connection: {history.heard}")
 
 
 def _faults(call: Call) -> Iterator[Fault]:

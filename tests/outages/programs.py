@@ -15,6 +15,8 @@ from urllib.parse import urlsplit
 import redis
 import rq
 from django.core.cache.backends.redis import RedisCache
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
 import balsadb.redis
 from balsadb import BlockingClerk, ClerkOptions
@@ -23,6 +25,7 @@ from outages import tasks
 from outages.celery_app import make_app
 
 Caller = Callable[[str], bool]
+NO_RETRY = Retry(NoBackoff(), 0)
 NODE_PACKAGES = ("ioredis@6", "redis@6")
 
 
@@ -54,7 +57,7 @@ def clerk(target: Target) -> Iterator[Caller]:
         yield lambda name: client.increment(name) == 1
 
 
-def _redis(target: Target, **options: object) -> redis.Redis:
+def redis_client(target: Target, **options: object) -> redis.Redis:
     if target.is_direct:
         return balsadb.redis.Redis.from_url(target.url, **target.options, **options)
     # Unlike `from_url`, the constructor turns redis-py's retries on.
@@ -64,8 +67,18 @@ def _redis(target: Target, **options: object) -> redis.Redis:
 
 @contextmanager
 def redis_py(target: Target, **options: object) -> Iterator[Caller]:
-    with _redis(target, **options) as client:
+    with redis_client(target, **options) as client:
         yield lambda name: client.incr(name) == 1
+
+
+@contextmanager
+def publisher(target: Target) -> Iterator[Caller]:
+    def publish(name: str) -> bool:
+        client.publish(name.rpartition("-")[0], name)  # on the channel of its user
+        return True
+
+    with redis_client(target, **({} if target.is_direct else {"retry": NO_RETRY})) as client:
+        yield publish
 
 
 @contextmanager
@@ -113,7 +126,7 @@ def rq_job(target: Target, dependent: bool = False, **options: object) -> Iterat
             queue.enqueue(tasks.second, str(target.marks / name), depends_on=job)
         return True
 
-    with _redis(target, **options) as client:
+    with redis_client(target, **options) as client:
         queue = rq.Queue(target.beginning if dependent else "default", connection=client)
         yield send
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from functools import partial
+from math import inf
 from typing import NamedTuple
 
 from django.core.cache.backends.redis import RedisCache
-from redis.backoff import NoBackoff
-from redis.retry import Retry
 
 from outages.cells import BEGINNINGS
 from outages.programs import (
+    NO_RETRY,
     Caller,
     Target,
     celery_chain,
@@ -20,6 +20,7 @@ from outages.programs import (
     clerk,
     django_cache,
     node_client,
+    publisher,
     redis_py,
     rq_job,
     rq_workers,
@@ -33,7 +34,6 @@ class Route(NamedTuple):
     database: int
     is_proxied: bool
     workers: Callable[[Target], list[list[str]]] = lambda target: []
-    has_worker_proxy: bool = False
 
 
 class Row(NamedTuple):
@@ -43,7 +43,7 @@ class Row(NamedTuple):
     route: Route
     program: Callable[[Target], AbstractContextManager[Caller]]
     timeout: float
-    """With default settings, the seconds after which an attempt fails."""
+    """With default settings, the seconds after which an attempt fails. Some clients wait for ever."""
     attempts: int = 1
     set_up: float = 0.0
     """The seconds for which a new connection may wait, before the timeout of the command begins."""
@@ -51,6 +51,8 @@ class Row(NamedTuple):
     """The tasks that a call causes. Without any, it writes a key."""
     is_held: bool = False
     """The outage meets a worker that ends a task and queues its successor, instead of the sender."""
+    subscribes: bool = False
+    """It publishes the name of each call instead of writing a key, and a `Subscriber` listens."""
 
     @property
     def needs_node(self) -> bool:
@@ -69,11 +71,8 @@ PROXY = Route(5, True)
 PROXY_CELERY = Route(6, True, celery_workers)
 PROXY_RQ = Route(7, True, rq_workers)
 PROXY_BUSY_RQ = Route(8, True, busy_rq_workers)
-WORKER_PROXY_CELERY = Route(9, True, celery_workers, has_worker_proxy=True)
-# The proxy knows threads only by their commands, as it does the processes of another container.
-PROXY_THREADS = Route(10, True, partial(celery_workers, worker_pool="threads"))
+PROXY_THREADS = Route(9, True, partial(celery_workers, worker_pool="threads"))
 
-NO_RETRY = Retry(NoBackoff(), 0)
 Chain = partial(Row, steps=STEPS)
 Job = partial(Row, steps=STEPS[:1])
 Held = partial(Row, steps=STEPS, is_held=True)
@@ -90,9 +89,11 @@ MAIN_ROWS = {
     "celery-busy": Held("Celery, busy worker", CELERY, celery_chain, 60),
     "rq": Job("RQ", RQ, rq_job, 10),
     "proxy-redis": Row("proxy: redis-py", PROXY, redis_py, 5, attempts=11),
-    "proxy-celery": Chain("proxy: Celery", PROXY_CELERY, celery_chain, 30, attempts=4),
+    "proxy-celery": Chain("proxy: Celery", PROXY_CELERY, celery_chain, inf),
     "proxy-rq": Job("proxy: RQ", PROXY_RQ, rq_job, 5, attempts=11),
-    "proxy-ioredis": Row("proxy: ioredis", PROXY, ioredis, 30),
+    "subscriber": Row("a subscriber with `balsadb.redis`", DIRECT, publisher, 10, subscribes=True),
+    "proxy-subscriber": Row("proxy: a redis-py subscriber", PROXY, publisher, 5, set_up=5, subscribes=True),
+    "proxy-ioredis": Row("proxy: ioredis", PROXY, ioredis, inf),
 }
 """The rows of the short form."""
 
@@ -104,21 +105,18 @@ ROWS = MAIN_ROWS | {
     "celery-results": Chain("Celery with results", RESULTS, celery_results, 60),
     "celery-results-busy": Held("Celery with results, busy worker", RESULTS, celery_results, 60),
     "rq-busy": Held("RQ, busy worker", BUSY_RQ, rq_jobs, 10),
-    "proxy-celery-busy": Held("proxy: Celery, busy worker", PROXY_CELERY, celery_chain, 30),
-    "proxy-celery-flag": Held(
-        "proxy: Celery, busy worker, `--for-workers`", WORKER_PROXY_CELERY, celery_chain, 30
-    ),
-    "proxy-celery-threads": Held("proxy: Celery, busy worker, threads", PROXY_THREADS, celery_chain, 30),
+    "proxy-celery-busy": Held("proxy: Celery, busy worker", PROXY_CELERY, celery_chain, inf),
+    "proxy-celery-threads": Held("proxy: Celery, busy worker, threads", PROXY_THREADS, celery_chain, inf),
     "proxy-rq-busy": Held("proxy: RQ, busy worker", PROXY_BUSY_RQ, rq_jobs, 5),
-    "proxy-node-redis": Row("proxy: node-redis", PROXY, partial(node_client, library="redis"), 30),
+    "proxy-node-redis": Row("proxy: node-redis", PROXY, partial(node_client, library="redis"), inf),
     "proxy-redis-once": Row(
         "proxy: redis-py, no resend", PROXY, partial(redis_py, retry=NO_RETRY), 5, set_up=5
     ),
     "proxy-celery-once": Chain(
-        "proxy: Celery, no resend", PROXY_CELERY, partial(celery_chain, task_publish_retry=False), 30
+        "proxy: Celery, no resend", PROXY_CELERY, partial(celery_chain, task_publish_retry=False), inf
     ),
     "proxy-rq-once": Job("proxy: RQ, no resend", PROXY_RQ, partial(rq_job, retry=NO_RETRY), 5, set_up=5),
     "proxy-ioredis-once": Row(
-        "proxy: ioredis, no resend", PROXY, partial(ioredis, maxRetriesPerRequest=0), 30
+        "proxy: ioredis, no resend", PROXY, partial(ioredis, maxRetriesPerRequest=0), inf
     ),
 }

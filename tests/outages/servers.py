@@ -23,7 +23,7 @@ HANG_SECONDS = 120.0
 class Cluster:
     """Three nodes with default settings, and a proxy. They end with `stack`."""
 
-    def __init__(self, stack: ExitStack, directory: Path, timeout: float | None, own_disks: bool) -> None:
+    def __init__(self, stack: ExitStack, directory: Path, own_disks: bool) -> None:
         self.nodes = LocalCluster(3, directory=directory)
         self.disks = []
         for node in self.nodes.nodes.values():
@@ -32,16 +32,8 @@ class Cluster:
                 node.data_dir /= "data"
             stack.callback(shutil.rmtree, node.data_dir, ignore_errors=True)
         stack.enter_context(self.nodes)
-        # As with the defaults, a client gives up before the proxy does.
-        flags = [] if timeout is None else ["--timeout", str(1.5 * timeout)]
-        self._proxy = stack.enter_context(local_proxy(self.nodes.servers, *flags))
+        self._proxy = stack.enter_context(local_proxy(self.nodes.servers))
         stack.callback(shutil.copy, self._proxy.log, directory / "proxy.log")
-        self._stack = stack
-
-    def start_for_workers(self, database: int) -> str:
-        """Start a proxy for workers, and return its URL."""
-        proxy = self._stack.enter_context(local_proxy(self.nodes.servers, "--for-workers"))
-        return f"redis://127.0.0.1:{proxy.port}/{database}"
 
     def url(self, database: int, is_proxied: bool) -> str:
         if is_proxied:
@@ -80,9 +72,6 @@ class RealRedis:
 
     def resume(self) -> None:
         self._process.send_signal(signal.SIGCONT)
-
-    def start_for_workers(self, database: int) -> str:
-        return self.url(database, True)
 
     def url(self, database: int, is_proxied: bool) -> str:
         return f"redis://127.0.0.1:{self._port}/{database}"

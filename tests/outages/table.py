@@ -26,7 +26,8 @@ def _seen(cells: list[Cell]) -> str:
     if faults := sorted({finding.fault for cell in cells for finding in cell.findings}):
         return f"**{', '.join(faults)}**"
     calls = [call for cell in cells for call in (*cell.history.within, *cell.history.after)]
-    return "pause" if all(call.returned for call in calls) else "error"
+    is_connected = all(len(cell.history.heard) <= 1 for cell in cells)
+    return "pause" if is_connected and all(call.returned for call in calls) else "error"
 
 
 def render(table: Table) -> str:

@@ -9,29 +9,28 @@ from outages.cells import Cell
 from outages.judge import Call, Fault, Finding, History
 
 TWICE = [Finding(Fault.TWICE, "")]
-RESENT = Cell("proxy-celery", "frozen", "long", "during", History(), TWICE)
+LISTED = Cell("proxy-celery-threads", "restore", "long", "during", History(), TWICE)
 
 
 @pytest.mark.parametrize(
     "change",
     [
         {"row": "celery"},
-        {"row": "proxy-celery-once"},
+        {"row": "proxy-celery"},
         {"column": "failover"},
-        {"length": "short"},
         {"findings": [Finding(Fault.LOST, "")]},
     ],
 )
 def test_a_limit_covers_only_its_own_cells_and_faults(change):
-    assert not RESENT.failures
-    assert RESENT._replace(**change).failures
+    assert not LISTED.failures
+    assert LISTED._replace(**change).failures
 
 
 def test_the_table_shows_each_length_and_a_listed_fault():
-    paused = RESENT._replace(length="short", history=History(within=[Call("call", 1.0)]), findings=[])
+    paused = LISTED._replace(length="short", history=History(within=[Call("call", 1.0)]), findings=[])
     failed = paused._replace(length="session", history=History(within=[Call("call", 1.0, "UNKNOWN")]))
-    assert table.summary([paused]) == "pause"
-    assert table.summary([paused, RESENT, failed]) == "pause / **ran twice** / error (R)"
+    assert table.summary([paused]) == "pause (C)"
+    assert table.summary([paused, LISTED, failed]) == "pause / **ran twice** / error (C)"
 
 
 def test_a_run_of_some_columns_keeps_the_others():

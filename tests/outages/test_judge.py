@@ -102,3 +102,23 @@ def test_a_program_must_work_afterwards():
 
 def test_a_program_that_missed_the_outage_does_not_pass():
     assert faults(History([GOOD], [], [GOOD])) == [Fault.STUCK]
+
+
+@pytest.mark.parametrize(
+    ("heard", "may_disconnect", "expected"),
+    [
+        (["abcd"], False, []),
+        (["acd"], True, [Fault.LOST]),
+        (["abbcd"], True, [Fault.TWICE]),
+        (["acbd"], True, [Fault.ORDER]),
+        (["a", "d"], True, []),
+        (["a", "", "d"], True, []),
+        (["a", "bd"], True, [Fault.LOST]),
+        (["ac", "d"], True, [Fault.LOST]),
+        (["ab", "cd"], False, [Fault.ERROR]),
+    ],
+)
+def test_a_subscriber_misses_messages_only_between_two_connections(heard, may_disconnect, expected):
+    a, b, c, d = (Call(name, 0.1, effects=("".join(heard).count(name),)) for name in "abcd")
+    history = History([a], [b, c], [d], heard=[list(names) for names in heard])
+    assert faults(history, may_disconnect=may_disconnect) == expected

@@ -9,6 +9,7 @@ from outages import tasks
 from outages.judge import Call, History, describe
 from outages.programs import Caller, Target
 from outages.rows import Row
+from outages.subscriber import Subscriber
 
 PAUSE_SECONDS = 1.0
 """Between two calls."""
@@ -28,10 +29,14 @@ class User(threading.Thread):
         self.history = History()
         self.begin = threading.Event()
         self.end = threading.Event()
+        self.subscriber = Subscriber(name, target, self.history) if row.subscribes else None
         self._target = target
         self._tries = tries
 
     def run(self) -> None:
+        if self.subscriber is not None:
+            self.subscriber.start()
+            self.subscriber.is_subscribed.wait()
         with self.row.program(self._target) as caller:
             if self.row.is_held:
                 self._hold_task(caller)
@@ -71,7 +76,9 @@ class User(threading.Thread):
 
     def _call_until_it_works(self, caller: Caller, calls: list[Call]) -> None:
         for _ in range(self._tries):
-            if self._call(caller, calls):
+            if self._call(caller, calls) and (
+                self.subscriber is None or self.subscriber.hears(calls[-1].name)
+            ):
                 return
             time.sleep(PAUSE_SECONDS)
 
