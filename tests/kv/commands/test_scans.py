@@ -13,9 +13,12 @@ from hypothesis import strategies as st
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands import key_scans
 from balsadb.kv.protocol.batch import RUN_AS
+from balsadb.kv.protocol.command_slots import first_cursor, slot_of_cursor
+from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import Limits
+from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state import scan_cursors
-from balsadb.kv.state.scan_cursors import Cursors
+from balsadb.kv.state.scan_cursors import RESTARTS_MAX, SCAN_IS_STUCK, Cursors
 from balsadb.kv.store.key_encoding import key_prefix
 from balsadb.kv.store.memory_backend import MemoryBackend
 from kv.apply.test_expiring_keys import Timed, write_checkpoints
@@ -164,6 +167,69 @@ def test_an_unknown_cursor_never_leaves_out_a_key(positions):
         assert foreign.position(cursor) <= position
 
 
+@pytest.fixture(params=["SCAN", "HSCAN h", "SSCAN s", "ZSCAN z"])
+def scanned(request, timed):
+    """Return a function that scans 300 names with one prefix. `moves` says which calls reach a new node."""
+    names = [b"session:%03d:%b" % (number, b"x" * 100) for number in range(300)]
+    fills = {
+        "SCAN": b"SET %b 1",
+        "HSCAN h": b"HSET h %b 1",
+        "SSCAN s": b"SADD s %b",
+        "ZSCAN z": b"ZADD z 1 %b",
+    }
+    timed.batch(*[(fills[request.param] % name).split() for name in names])
+
+    def run(moves) -> ErrorReply | None:
+        cursor, found = b"0", set()
+        for call in range(1_000):
+            if moves(call):
+                timed.machine.state.cursors.__init__()
+            reply = timed.machine.read([*request.param.encode().split(), cursor, b"COUNT", b"10"])
+            if isinstance(reply, ErrorReply):
+                return reply
+            cursor = reply[0]
+            found.update(reply[1])
+            if cursor == b"0":
+                assert found >= set(names)
+                return None
+        raise AssertionError("the scan does not end")
+
+    return run
+
+
+@pytest.mark.parametrize("stay", [1, 2, 20])
+def test_a_scan_that_no_node_can_finish_fails(scanned, stay):
+    assert scanned(lambda call: call % stay == 0) is SCAN_IS_STUCK
+
+
+def test_a_scan_survives_seven_failovers(scanned):
+    assert scanned(lambda call: call in range(20, 160, 20)) is None
+
+
+@pytest.mark.parametrize("slot", [0, 1, 16_383])
+@given(st.lists(st.binary(max_size=4), min_size=1, max_size=RESTARTS_MAX + 1))
+@example([b"same"] * (RESTARTS_MAX + 1))
+def test_a_cursor_with_restarts_keeps_its_shard_and_leaves_out_no_key(slot, positions):
+    cursor = first_cursor(slot)
+    for position in positions:
+        node = Cursors()
+        cursor = node.cursor(position, slot, cursor)
+        assert first_cursor(slot) < cursor < 2**53
+        assert slot_of_cursor(cursor) == slot
+        assert Cursors().position(cursor) <= node.position(cursor) == position
+        if cursor < 2**51:
+            assert (cursor >> 39).to_bytes(3, "big").rstrip(b"\0") <= position, "as 0.7.0 reads it"
+
+
+@pytest.mark.parametrize("slot", [0, 1])
+def test_restarts_count_only_until_the_scan_leaves_their_prefix(slot):
+    cursor = first_cursor(slot)
+    for position in [b"a"] * (RESTARTS_MAX + 1) + [b"b"] * (RESTARTS_MAX + 1):
+        cursor = Cursors().cursor(position, slot, cursor)
+    with pytest.raises(CommandFailed):
+        Cursors().cursor(b"b", slot, cursor)
+
+
 def cursor_of_0_1_0(position: bytes) -> int:
     """Return what version 0.1.0 gives out."""
     prefix = int.from_bytes(position[:3].ljust(3, b"\0"), "big")
@@ -176,7 +242,7 @@ def cursor_of_0_1_0(position: bytes) -> int:
 @example(b"user:00010:profile")
 def test_a_cursor_of_an_older_node_goes_on_before_it_and_close(position):
     went_on = Cursors().position(cursor_of_0_1_0(position))
-    if not re.match(rb"\0[ -?]", position):
+    if not re.match(rb"\0[\0-?]|\0?\Z", position):
         assert went_on == position[:3].rstrip(b"\0")
 
 

@@ -95,7 +95,7 @@ def scan_tree(
         count = min(options.count, COUNT_MAX)
     items = tree.item_range(start, count, partly=True)
     end = start + len(items)
-    then = b"%d" % space.state.cursors.cursor(tree.at(end)[0]) if end < len(tree) else b"0"
+    then = b"%d" % space.state.cursors.cursor(tree.at(end)[0], 0, cursor) if end < len(tree) else b"0"
     return then, _matching(space, items, options.glob)
 
 

@@ -96,7 +96,8 @@ def _scan(space: Keyspace, cursor: int, options: ScanOptions, last_cursor: int) 
             found.append(key)
     slots = space.state.shards.slots[space.database]
     first_slot = 0 if slots is None else slots.first
-    return [b"%d" % (last_cursor if then is None else space.state.cursors.cursor(then, first_slot)), found]
+    following = last_cursor if then is None else space.state.cursors.cursor(then, first_slot, cursor)
+    return [b"%d" % following, found]
 
 
 def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:

@@ -6,17 +6,25 @@ A position is a key, of any length. A cursor stays below 2^53, because JavaScrip
 
 In a spread database, a scan visits the shards in the order of their slots. From the second on, a cursor is:
 
-    0 1 | the shard's first slot, 14 bits | the first byte of the position | a hash of the position, 29 bits
+    0 1 | the shard's first slot, 14 bits | the first byte of the position | a hash, 28 bits | 1
 
 Every node also keeps a bounded table of the cursors that it issued, with their full positions. For an unknown
 cursor (issued by another node, or evicted) the scan resumes at the 3-byte prefix, which never sorts after the
 position. So keys may be returned twice, as in Redis, but none is skipped.
 
+So that such restarts can't go on for ever, the cursors count them until the scan has left the prefix at which
+it restarted. After `RESTARTS_MAX`, an unknown cursor is an error. While they count, the two forms are:
+
+    0 0 | the first 20 bits of the position | the restarts, 3 bits | a hash, 28 bits
+    0 1 | the shard's first slot | the first byte | a hash, 25 bits | the restarts, 3 bits | 0
+
+A node of 0.7.0 reads no prefix from these that sorts after the position.
+
 Cursors that have already been used are evicted first. So even a long scan needs only one table entry, and
 does not evict the cursors of other scans, which would then repeat keys.
 
 BalsaDB 0.1.0 issues a 24-bit prefix and a 39-bit hash without the leading 1. Its cursors are recognized by
-their magnitude, except for positions that start with a zero byte followed by a byte from 16 to 63.
+their magnitude, except for positions that start with a zero byte followed by a byte below 64.
 """
 
 from __future__ import annotations
@@ -25,7 +33,9 @@ import hashlib
 from collections import OrderedDict
 from typing import Final
 
-from balsadb.kv.protocol.command_slots import CURSOR_SLOT_SHIFT, SLOT_CURSOR, first_cursor
+from balsadb.kv.protocol.command_slots import CURSOR_SLOT_SHIFT, SLOT_CURSOR, first_cursor, slot_of_cursor
+from balsadb.kv.protocol.errors import CommandFailed
+from balsadb.kv.protocol.reply import ErrorReply
 
 CURSORS_MAX: Final = 65_536
 """Number of cursors of unfinished scans that a node remembers. The oldest are evicted."""
@@ -35,11 +45,47 @@ POSITIONS_BYTES_MAX: Final = 16 * 1024 * 1024
 """Limit on the total size of the keys that a node remembers for its cursors."""
 CURSOR_MAX: Final = 2**64 - 1
 """The greatest cursor that a client may send."""
+RESTARTS_MAX: Final = 7
+"""How often a scan may restart at the same prefix."""
+SCAN_IS_STUCK: Final = ErrorReply(
+    b"ERR the scan keeps reaching nodes that don't know its cursor; send all of its calls to one node"
+)
 _MARK: Final = 1 << 52
 _PREFIX_BYTES: Final = 3
 _HASH_BITS: Final = 28
+_RESTART_BITS: Final = 3
+_DROPPED_BITS: Final = 4
+"""The bits of the prefix for which a cursor with restarts has no room."""
 _FORMER_HASH_BITS: Final = 39
 _SLOT_HASH_BITS: Final = CURSOR_SLOT_SHIFT - 8
+
+
+def _prefix_of(position: bytes) -> int:
+    return int.from_bytes(position[:_PREFIX_BYTES].ljust(_PREFIX_BYTES, b"\0"), "big")
+
+
+def _pack(prefix: int, slot: int, restarts: int, hashed: int) -> int:
+    if slot:  # the low bits are never 0, as they are in the shard's first cursor
+        low = (hashed << _RESTART_BITS | restarts) << 1 if restarts else hashed | 1
+        return first_cursor(slot) | prefix >> 16 << _SLOT_HASH_BITS | low % (1 << _SLOT_HASH_BITS)
+    high = prefix >> _DROPPED_BITS << _RESTART_BITS | restarts if restarts else _MARK >> _HASH_BITS | prefix
+    return high << _HASH_BITS | hashed % (1 << _HASH_BITS)
+
+
+def _unpack(cursor: int) -> tuple[int, int, int]:
+    """Return the start and end of the 3-byte prefixes that a cursor stands for, and its restarts."""
+    restarts, width = 0, 1
+    if cursor < SLOT_CURSOR:
+        high, restarts = divmod(cursor >> _HASH_BITS, 1 << _RESTART_BITS)
+        prefix, width = high << _DROPPED_BITS, 1 << _DROPPED_BITS
+    elif cursor < _MARK:
+        prefix, width = (cursor >> _SLOT_HASH_BITS) % 256 << 16, 1 << 16
+        restarts = 0 if cursor % 2 else (cursor >> 1) % (1 << _RESTART_BITS)
+    else:
+        prefix = (cursor >> (_HASH_BITS if cursor < 2 * _MARK else _FORMER_HASH_BITS)) % (
+            1 << 8 * _PREFIX_BYTES
+        )
+    return prefix, prefix + width, restarts
 
 
 class Cursors:
@@ -56,16 +102,18 @@ class Cursors:
         """Used cursors that no scan still needs, oldest first. Kept in case a client repeats a call."""
         self._bytes = 0
 
-    def cursor(self, position: bytes, slot: int = 0) -> int:
-        """Return the cursor that resumes a scan at the key `position`; never 0, which ends a scan."""
+    def cursor(self, position: bytes, slot: int = 0, previous: int = 0) -> int:
+        """Return the cursor that resumes a scan at the key `position`; never 0, which ends a scan.
+
+        `previous` is the cursor from which the scan has got there. Raises CommandFailed if it has restarted
+        too often without leaving a prefix.
+        """
         positions = self._positions
-        prefix = int.from_bytes(position[:_PREFIX_BYTES].ljust(_PREFIX_BYTES, b"\0"), "big")
+        prefix = _prefix_of(position)
+        restarts = self._restarts(previous) if prefix < _unpack(previous)[1] else 0
         hashed = int.from_bytes(hashlib.blake2b(position, digest_size=8).digest(), "big")
         while True:
-            cursor = _MARK | prefix << _HASH_BITS | hashed % (1 << _HASH_BITS)
-            if slot:  # the hash is odd, so that this is not the shard's first cursor
-                byte = prefix >> 8 * (_PREFIX_BYTES - 1)
-                cursor = first_cursor(slot) | byte << _SLOT_HASH_BITS | hashed % (1 << _SLOT_HASH_BITS) | 1
+            cursor = _pack(prefix, slot, restarts, hashed)
             if positions.get(cursor, position) == position:
                 break
             # Hash collision: this cursor already stands for another key. Using it for both would skip keys
@@ -83,6 +131,14 @@ class Cursors:
                 self._spent.popitem(last=False)[0] if self._spent else self._open.popitem(last=False)[0]
             )
         return cursor
+
+    def _restarts(self, cursor: int) -> int:
+        """Return a scan's restarts, including the one that a cursor causes here. Raises CommandFailed."""
+        is_exact = cursor in self._positions or cursor == first_cursor(slot_of_cursor(cursor))
+        restarts = _unpack(cursor)[2] + (0 if is_exact else 1)
+        if restarts > RESTARTS_MAX:
+            raise CommandFailed(SCAN_IS_STUCK)
+        return restarts
 
     def resume(self, cursor: int) -> bytes:
         """Return the key at which a cursor resumes, and note that one scan has moved past the cursor."""
@@ -104,10 +160,6 @@ class Cursors:
         position = self._positions.get(cursor)
         if position is not None:
             return position
-        if SLOT_CURSOR <= cursor < 2 * SLOT_CURSOR:
-            return bytes([(cursor >> _SLOT_HASH_BITS) % 256]).rstrip(b"\0")
-        hash_bits = _HASH_BITS if _MARK <= cursor < 2 * _MARK else _FORMER_HASH_BITS
-        prefix = (cursor >> hash_bits) % (1 << 8 * _PREFIX_BYTES)
         # A key shorter than the prefix was padded with zero bytes. Strip them, so that the result does not
         # sort after that key.
-        return prefix.to_bytes(_PREFIX_BYTES, "big").rstrip(b"\0")
+        return _unpack(cursor)[0].to_bytes(_PREFIX_BYTES, "big").rstrip(b"\0")
