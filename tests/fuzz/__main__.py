@@ -40,6 +40,7 @@ CAMPAIGNS = {
     "recipes": "client.recipes.oracle.campaign",
     "settings": "redis_py.comparison.campaign",
     "celery": "fuzz.celery_setups.campaign",
+    "tracking": "fuzz.tracking.campaign",
 }
 """The targets whose inputs are seeds, each with the module that has its `run_seeds`."""
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 import pytest
 
 from balsadb.replica.applying.touched import Touched
@@ -27,7 +29,7 @@ class FakeNode:
         self.wanted = False
         self.secret: set[bytes] = set()
         self.tracking = Tracking(
-            lambda client, data: self.sent[client.id].append(data),
+            lambda client, data, changes: self.sent[client.id].append(data),
             self.clients.get,
             lambda client, key: key not in self.secret,
             self.switch,
@@ -47,11 +49,16 @@ class FakeNode:
         self.tracking.begin(state.tracking, prefixes)
         return state
 
-    def read(self, client: ClientState, line: bytes, index: int = 5) -> None:
-        """Let a client have read something as of a log index."""
+    def ask(self, client: ClientState, line: bytes, index: int) -> Request:
+        """Return an unanswered read of the state at a log index."""
         request = Request(ConnectionOrder(), RequestKind.READ, [line.split()], (), 1, 0)
         request.tracker, request.seen_index = client.tracking, index
-        self.tracking.remember([request])
+        self.tracking.expect(client.tracking)
+        return request
+
+    def read(self, client: ClientState, line: bytes, index: int = 5) -> None:
+        """Let a client have read something as of a log index."""
+        self.tracking.remember([self.ask(client, line, index)])
 
     def change(self, *keys: bytes | None, index: int = 6, writer: ClientState | None = None) -> None:
         order = None if writer is None else ConnectionOrder(Owner(writer))
@@ -79,11 +86,61 @@ def test_a_client_hears_once_of_what_it_has_read(node):
 
 def test_a_change_that_is_in_the_answer_is_not_told_and_the_next_one_is(node):
     client = node.client()
-    node.read(client, b"GET a", index=6)
-    node.change(b"a", index=6)
+    node.tracking.tell([Touched(b"a", 6, None)], [node.ask(client, b"GET a", 6)])
     assert node.sent[client.id] == []
     node.change(b"a", index=7)
     assert node.sent[client.id] == [told(b"a")]
+
+
+@pytest.mark.parametrize("changed", [b"a", None])
+def test_a_change_is_told_for_the_read_before_it_and_the_read_after_it_stays_tracked(node, changed):
+    client = node.client()
+    node.read(client, b"GET a")
+    node.tracking.tell([Touched(changed, 6, None)], [node.ask(client, b"STRLEN a", 6)])
+    assert len(node.sent[client.id]) == 1
+    node.change(b"a", index=7)
+    assert node.sent[client.id][1:] == [told(b"a")]
+
+
+def test_a_long_read_is_told_only_of_the_changes_that_it_has_missed(node):
+    client = node.client()
+    request = node.ask(client, b"MGET a b c", 6)
+    node.change(b"a", index=6)
+    node.change(b"b", b"other", index=7)
+    node.tracking.remember([request])
+    assert (node.sent[client.id], node.tracking.keys) == ([told(b"b")], 2)
+
+
+def test_a_long_read_is_told_of_all_keys_once_the_changes_have_no_room(node, monkeypatch):
+    monkeypatch.setattr(tracking, "CHANGED_BYTES_MAX", tracking.KEY_BYTES + 1)
+    client = node.client()
+    older, newer = node.ask(client, b"MGET a b", 5), node.ask(client, b"MGET a b", 6)
+    node.change(b"a", index=6)
+    node.change(b"c", index=7)
+    node.tracking.remember([older, newer])
+    assert (node.sent[client.id], node.tracking.keys) == ([told(b"a", b"b")], 2)
+
+
+def test_a_clients_own_change_does_not_hide_an_earlier_one_from_its_long_read(node):
+    client = node.client(no_loop=True)
+    request = node.ask(client, b"MGET a b", 5)
+    node.change(b"a", index=6)
+    node.change(b"a", b"b", index=7, writer=client)
+    node.tracking.remember([request])
+    assert node.sent[client.id] == [told(b"a")]
+
+
+@pytest.mark.alone
+def test_a_read_costs_about_the_same_in_a_full_table(node):
+    def seconds(first: int, end: int) -> float:
+        began = time.process_time()
+        for number in range(first, end):
+            node.tracking.remember_read(client.tracking, [b"GET", b"%d" % number], 5)
+        return (time.process_time() - began) / (end - first)
+
+    client = node.client()
+    node.tracking.limit(100_000)
+    assert seconds(0, 100_000) * 6 > seconds(100_000, 200_000)
 
 
 def test_a_client_need_not_hear_of_its_own_changes(node):
@@ -131,7 +188,7 @@ def test_the_readers_of_a_key_count_against_it_until_they_are_told(node, monkeyp
     monkeypatch.setattr(tracking, "KEYS_BYTES_MAX", tracking.KEY_BYTES + 2 * tracking.READER_BYTES + 1)
     first, second, third = node.client(), node.client(), node.client()
     for changes in range(3):
-        node.change(b"a")
+        node.change(b"a", index=5)
         for client in (first, second, second):
             node.read(client, b"GET a")
         assert node.sent[first.id] == [told(b"a")] * changes

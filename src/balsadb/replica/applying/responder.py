@@ -85,6 +85,7 @@ class Responder:
             else:
                 self._requests.finish(request, replies)
         if outcome.stop:
+            _note_begun(own, index)
             self._refuse_halted(own)
         if self._interleaved.begun:
             self._interleaved.end_entry(own.requests)
@@ -142,3 +143,11 @@ class Responder:
             for request in proposals.passed(origin.last):
                 self._requests.refuse(request, UNKNOWN)
         proposals.discard_dead(self._machine.applied_term)
+
+
+def _note_begun(payload: Payload, index: Index) -> None:
+    """Note the state that was read by a request that goes on in a later entry."""
+    for request in payload.requests:
+        progress = request.progress
+        if request.replies is None and progress is not None and progress.replies and not progress.first_index:
+            progress.first_index = index - 1

@@ -39,7 +39,7 @@ class ParkedRead(ReadJob):
         """Open a view of the newest state."""
         machine = self.context.machine
         machine.tell_time(self.request.clock_ms)
-        self.request.seen_index = machine.applied_index
+        self.request.look_at(machine.applied_index)
         self.view = self.context.open_view()
         return super().open()
 

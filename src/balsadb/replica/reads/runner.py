@@ -234,7 +234,10 @@ class ReadRunner(RequestQueue):
         self._reading = request
         machine = self._machine
         machine.tell_time(request.clock_ms)
-        request.seen_index = machine.applied_index
+        if request.progress is None:  # `look_at`, inlined for GET
+            request.seen_index = machine.applied_index
+        else:
+            request.look_at(machine.applied_index)
         replies = self._read_transaction(request) if request.transaction else self._read_all(request)
         if self._observed.reads:
             request.seen_keys = [*request.seen_keys, *[key for _, key in self._observed.reads]]

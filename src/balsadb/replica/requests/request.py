@@ -42,11 +42,13 @@ class RequestKind(IntEnum):
 class Progress:
     """The progress of a request that runs over several log entries or turns (rules S5, P8, R6)."""
 
-    __slots__ = ("commands", "needs_newest", "parts", "reads", "replies", "reply_bytes")
+    __slots__ = ("commands", "first_index", "needs_newest", "parts", "reads", "replies", "reply_bytes")
 
     def __init__(self) -> None:
         self.replies: list[Reply] = []
         """The replies so far."""
+        self.first_index = 0
+        """The `Request.seen_index` of the first of them; 0 if that is still the request's."""
         self.reply_bytes = 0
         """For a READ, the size of `replies`."""
         self.commands = 0
@@ -133,7 +135,7 @@ class Request:
         self.tracker: Any = None
         """Opaque data of the driver, for a client with CLIENT TRACKING on."""
         self.seen_index = 0
-        """The request's reads reflect all changes up to this log index."""
+        """The request's latest reads reflect all changes up to this log index."""
         self.seen_keys: Sequence[bytes] = ()
         """The keys that the request's scripts have read; recorded only while CLIENT TRACKING is in use."""
         self.clock_ms = 0
@@ -149,6 +151,18 @@ class Request:
         """None if the request is answered in one step, as almost all are."""
         self.replies: list[Reply] | None = None
         """The replies; None until the request is answered, and never changed afterwards."""
+
+    @property
+    def oldest_index(self) -> int:
+        """The log index up to which all of the request's reads reflect all changes."""
+        return (0 if self.progress is None else self.progress.first_index) or self.seen_index
+
+    def look_at(self, index: int) -> None:
+        """Note that the request begins or goes on with the state at a log index."""
+        progress = self.progress
+        if progress is not None and progress.replies:
+            progress.first_index = self.oldest_index
+        self.seen_index = index
 
     def interrupt(self) -> Progress:
         """Mark the request as running over several log entries or turns, and return its `Progress`."""

@@ -86,8 +86,8 @@ class Driver:
         """Called with each report of another node's subscribers."""
         self.on_peer_lost: Callable[[NodeId], None] = _ignore
         """Called when the last connection from another node has closed."""
-        self.on_touched: Callable[[Sequence[Touched]], None] = _ignore
-        """Called with the key changes for client-side caching, after `Clients.finished`."""
+        self.on_touched: Callable[[Sequence[Touched], Sequence[Request]], None] = _ignore
+        """Called before `Clients.finished` with the turn's key changes and answered requests."""
         self.on_configuration: Callable[[], None] = _ignore
         """Called when the latest or the applied configuration changes, and when this node is removed."""
         self.on_incidents: Callable[[Sequence[Incident]], None] = _ignore
@@ -227,10 +227,10 @@ class Driver:
         if effects.write is not None:
             self.log.write(effects.write)
         self._start_background_work(effects)
+        if effects.touched:
+            self.on_touched(effects.touched, effects.finished)
         if self.clients is not None:
             _deliver(effects, self.clients)
-        if effects.touched:
-            self.on_touched(effects.touched)
         if effects.again:
             self.wake()
         elif effects.soon and not self._called:

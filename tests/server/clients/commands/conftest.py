@@ -54,7 +54,7 @@ class FakeRegistry:
         self.subscriptions = Subscriptions(lambda client, data: node.pushed.append(data))
         self.subscribers = SubscriberCounts(self.subscriptions, 1, 1, list, lambda report: None)
         self.tracking = Tracking(
-            lambda client, data: node.pushed.append(data),
+            lambda client, data, changes: node.pushed.append(data),
             lambda number: next((client for client in node.connections if client.id == number), None),
             lambda client, key: True,
             lambda wanted: None,

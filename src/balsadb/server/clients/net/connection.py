@@ -353,6 +353,8 @@ class ClientConnection(Client):
         if group.answers:
             request = group.request(self._order, group.readonly)
             request.tracker, request.leaving = group.tracker, self._input.eof
+            if group.tracker is not None:
+                registry.tracking.expect(group.tracker)
             if local is not None and local.literals:
                 request.literals = replies.add_leading(local.literals)
             request.context = None if group.silent else group.resp3

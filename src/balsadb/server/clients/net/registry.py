@@ -113,7 +113,7 @@ class ClientRegistry:
         )
         driver.on_subscribers = self.subscribers.take
         driver.on_peer_lost = self.subscribers.forget
-        self.tracking = Tracking(self._push, self._find, self._may_see, self.replica.track, self._push)
+        self.tracking = Tracking(self._push, self._find, self._may_see, self.replica.track)
         driver.on_touched = self.tracking.tell
         self.monitors = Monitors(self._push, self._may_hear, self.may_run, clock.wall_us)
         self.key_frequency = KeyFrequency()

@@ -41,9 +41,7 @@ def _reflects(request: Request, index: int) -> bool:
     """Tell whether a request of a RESP3 client only reads, and on no state before a log index."""
     if request.kind is not RequestKind.READ or request.context is not True:
         return False
-    if request.progress is not None and request.progress.replies:
-        return False
-    return request.seen_index >= index if request.seen_index else request.replies is None
+    return request.oldest_index >= index if request.seen_index else request.replies is None
 
 
 def _take_literals(literals: list[tuple[int, bytes]], cursor: int, parts: list[bytes]) -> int:

@@ -1,14 +1,18 @@
 """CLIENT TRACKING: sends invalidations to clients that cache what they have read.
 
-The node that served a read remembers the keys that were read, and sends an invalidation when it applies a
-change to one of them. The node also remembers the log index at which the read was served, and invalidates
-only for changes after that index. A client gets one invalidation per key; the key is then untracked until it
-is read again. With BCAST a client gets invalidations for all keys with its prefixes.
+The rule: a reply is a copy of each key that it has read, as of one log index. The first change of that key
+after that index, or a flush, is announced *behind* the reply. To keep it, the table follows the log: each
+turn's reads and changes are taken in the order of their indexes, a read enters its keys, and a change removes
+its key and tells the readers. A read that is answered only after later changes were taken, as a long one is,
+looks its keys up in `Changed`, and is at once told of those that it has missed. A key that the node has no
+room to remember counts as changed. No other key is announced, except with BCAST, which needs no table.
+`ReplyQueue.push` puts each message behind the replies that have missed its change.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections import OrderedDict
+from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias
 
 from balsadb.kv.commands.spec import Kind
@@ -18,7 +22,7 @@ from balsadb.kv.protocol.reply import Push, Reply
 from balsadb.kv.protocol.wrappers import unwrap_run_as, unwrap_transactions
 from balsadb.raft.types import Index
 from balsadb.replica.applying.touched import Touched
-from balsadb.replica.requests.request import Request
+from balsadb.replica.requests.request import Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState, TrackingState
 from balsadb.server.clients.context.settings import TRACKED_KEYS
@@ -29,10 +33,52 @@ KEY_BYTES: Final = 256
 """Memory overhead of a tracked key, on top of its name."""
 READER_BYTES: Final = 48
 """Memory for each client that has read a tracked key."""
+CHANGED_BYTES_MAX: Final = 16 * 1024 * 1024
+"""Memory limit of `Changed`, in which a key counts as in the table."""
 CHANNEL: Final = b"__redis__:invalidate"
+_NOBODY: Final = 0
+"""No client has this ID."""
 
 Changes: TypeAlias = tuple[Index, Index]
 """The log indexes of the first and the last change that an invalidation is for."""
+
+
+class Changed:
+    """The keys that have changed lately, for the reads that began earlier and are not answered yet."""
+
+    def __init__(self) -> None:
+        self._keys: OrderedDict[bytes, tuple[Index, int, Index]] = OrderedDict()
+        """For each key: the index of its last change, the `_writer` of that change, and the index of the last
+        change by anyone else. Oldest first."""
+        self._bytes = 0
+        self._horizon = 0
+        """Up to this index, any key may have changed."""
+
+    def note(self, key: bytes, index: Index, writer: int) -> None:
+        """Remember a change, and forget the oldest ones beyond the limit."""
+        former = self._keys.pop(key, None)
+        if former is None:
+            self._bytes += KEY_BYTES + len(key)
+            self._keys[key] = index, writer, 0
+        else:
+            self._keys[key] = index, writer, former[2] if former[1] == writer else former[0]
+        while self._bytes > CHANGED_BYTES_MAX:
+            oldest, last = self._keys.popitem(last=False)
+            self._bytes -= KEY_BYTES + len(oldest)
+            self._horizon = last[0]
+
+    def forget(self, index: Index) -> None:
+        """Count every key as changed at an index."""
+        self._keys.clear()
+        self._bytes = 0
+        self._horizon = index
+
+    def is_newer(self, key: bytes, index: Index, tracker: TrackingState) -> bool:
+        """Tell whether a key may have had a change after an index that a client wants to hear of."""
+        if index < self._horizon:
+            return True
+        last = self._keys.get(key)
+        return last is not None and index < (last[2] if _is_own(tracker, last[1]) else last[0])
 
 
 class Tracking:
@@ -40,25 +86,28 @@ class Tracking:
 
     def __init__(
         self,
-        deliver: Callable[[ClientState, bytes], None],
+        deliver: Callable[[ClientState, bytes, Changes | None], None],
         find: Callable[[int], ClientState | None],
         may_see: Callable[[ClientState, bytes], bool],
         switch: Callable[[bool], None],
-        deliver_early: Callable[[ClientState, bytes, Changes], None] | None = None,
     ) -> None:
-        """`deliver` sends bytes to a client, and `find` returns a client by its ID.
+        """`deliver` sends a client a message about some changes, and `find` returns a client by its ID.
 
         `may_see` checks a client's ACL permission for a key. `switch` tells the replica whether to report
-        changed keys. `deliver_early` sends an invalidation ahead of the replies that reflect its changes.
+        changed keys.
         """
-        self._deliver_early = deliver_early
         self._deliver, self._find, self._may_see, self._switch = deliver, find, may_see, switch
         self._trackers: dict[TrackingState, None] = {}
-        self._readers: dict[bytes, dict[TrackingState, Index]] = {}
-        """For each key, the clients that have read it and the log index at which each read was served.
-        Clients that have stopped tracking stay listed until the key changes."""
+        self._readers: OrderedDict[bytes, dict[TrackingState, None]] = OrderedDict()
+        """For each key, the clients that have a copy of it. Those that have stopped tracking stay listed
+        until the key changes. A plain `dict` would search for its oldest key among all evicted ones."""
         self._bytes = 0
         """Memory of `_readers`."""
+        self._index = 0
+        """The log index of the latest read or change that was taken."""
+        self._awaited: dict[TrackingState, int] = {}
+        """How many unanswered requests each client has. Only while there are any is `_changed` kept."""
+        self._changed = Changed()
         self._prefixes: dict[bytes, dict[TrackingState, None]] = {}
         self.keys_max = TRACKED_KEYS.default
         """`tracking-table-max-keys`; with 0 only `KEYS_BYTES_MAX` applies."""
@@ -99,6 +148,7 @@ class Tracking:
             return
         tracker.ended = True
         del self._trackers[tracker]
+        self._stop_awaiting(tracker)
         for prefix in tracker.prefixes:
             del self._prefixes[prefix][tracker]
             if not self._prefixes[prefix]:
@@ -114,96 +164,118 @@ class Tracking:
     def limit(self, keys_max: int) -> None:
         """Set the limit on tracked keys."""
         self.keys_max = keys_max
-        self._trim()
+        self._trim_after(self._index)
 
     # ------------------------------------------------------------------ reads
 
+    def expect(self, tracker: TrackingState) -> None:
+        """Note that a request with this `tracker` is submitted."""
+        if not tracker.ended:
+            self._awaited[tracker] = self._awaited.get(tracker, 0) + 1
+
+    def _stop_awaiting(self, tracker: TrackingState) -> None:
+        if self._awaited.pop(tracker, 0) and not self._awaited:
+            self._changed.forget(self._index)
+
     def remember(self, requests: Sequence[Request]) -> None:
-        """Track the keys that requests have read. Call this before `tell` sends the turn's invalidations."""
+        """Take the reads of answered requests, unless `tell` has taken them."""
         for request in requests:
-            tracker: TrackingState | None = request.tracker
-            if tracker is None or tracker.ended:
-                continue
-            if request.progress is not None:
-                # The request ran over several turns or log entries, so a key may have changed since it was
-                # read. Invalidate its keys at once instead of tracking them.
-                for key in keys_read(request):
-                    self._send(tracker, [key])
-                continue
-            for key in keys_read(request):
-                self._add(tracker, key, request.seen_index)
-        self._trim()
+            if request.tracker is not None:
+                self._take_request(request)
+
+    def _take_request(self, request: Request) -> None:
+        tracker: TrackingState = request.tracker
+        request.tracker = None
+        if tracker.ended:
+            return
+        self._take_read(tracker, keys_read(request), request.oldest_index)
+        self._trim_after(request.seen_index)
+        if self._awaited.get(tracker, 0) > 1:  # a message may have closed the client
+            self._awaited[tracker] -= 1
+        else:
+            self._stop_awaiting(tracker)
 
     def remember_read(self, tracker: TrackingState, argv: list[bytes], index: Index) -> None:
-        """Track the keys of a read that was answered without a request, at a log index."""
-        for key in _keys_of(argv):
-            self._add(tracker, key, index)
-        self._trim()
+        """Take a read that was answered without a request, at a log index."""
+        self._take_read(tracker, _keys_of(argv), index)
+        self._trim_after(index)
 
-    def _add(self, tracker: TrackingState, key: bytes, index: Index) -> None:
-        readers = self._readers.get(key)
-        if readers is None:
-            readers = self._readers[key] = {}
-            self._bytes += KEY_BYTES + len(key)
-        if tracker not in readers:
-            self._bytes += READER_BYTES
-        readers[tracker] = index
+    def _take_read(self, tracker: TrackingState, keys: list[bytes], index: Index) -> None:
+        is_late = index < self._index
+        missed: dict[bytes, None] = {}
+        for key in keys:
+            if is_late and self._changed.is_newer(key, index, tracker):
+                missed[key] = None
+                continue
+            readers = self._readers.get(key)
+            if readers is None:
+                readers = self._readers[key] = {}
+                self._bytes += KEY_BYTES + len(key)
+            if tracker not in readers:
+                readers[tracker] = None
+                self._bytes += READER_BYTES
+        if missed:
+            self._send(tracker, list(missed), (index + 1, index + 1))
 
-    def _trim(self) -> None:
-        """Evict the oldest keys while the table is over its limits, and send invalidations for them."""
+    def _trim_after(self, index: Index) -> None:
+        """Evict the oldest keys while the table is over its limits, as if the next entry changed them."""
+        self._index = max(self._index, index)
         while self._bytes > KEYS_BYTES_MAX or len(self._readers) > self.keys_max > 0:
-            key = next(iter(self._readers))
-            for tracker in self._forget(key):
-                self._send(tracker, [key])
-
-    def _forget(self, key: bytes) -> list[TrackingState]:
-        self._bytes -= KEY_BYTES + len(key) + READER_BYTES * len(self._readers[key])
-        return [tracker for tracker in self._readers.pop(key) if not tracker.ended]
+            self._invalidate(next(iter(self._readers)), self._index + 1, _NOBODY)
 
     # ---------------------------------------------------------------- changes
 
-    def tell(self, touched: Sequence[Touched]) -> None:
-        """Send the invalidations for changed keys."""
+    def tell(self, touched: Sequence[Touched], answered: Sequence[Request] = ()) -> None:
+        """Take a turn's changes, and between them the reads of the requests that it has answered."""
         if self._prefixes:
             self._broadcast(touched)
-        for one in touched:
-            if one.key is None:
-                self._forget_keys()
-                for tracker in list(self._trackers):
-                    self._send(tracker, None, (one.index, one.index))
-            elif one.key in self._readers:
-                self._invalidate(one.key, one)
+        reads = [request for request in answered if request.tracker is not None]
+        reads.sort(key=_place)
+        taken = 0
+        for change in touched:
+            while taken < len(reads) and _place(reads[taken]) < change.index:
+                self._take_request(reads[taken])
+                taken += 1
+            self._take_change(change)
+        self.remember(reads)
 
-    def _invalidate(self, key: bytes, change: Touched) -> None:
-        readers = self._readers[key]
-        for tracker, seen in list(readers.items()):
-            if seen >= change.index and not tracker.ended:
-                continue  # the client's read already included this change
-            del readers[tracker]
-            self._bytes -= READER_BYTES
-            if not (tracker.ended or (tracker.no_loop and _writer(change) is tracker.client)):
-                self._send(tracker, [key], (change.index, change.index))
-        if not readers:
-            self._forget(key)
+    def _take_change(self, change: Touched) -> None:
+        key, index = change.key, change.index
+        self._index = max(self._index, index)
+        if key is None:
+            self._forget_keys()
+            self._changed.forget(index)
+            for tracker in list(self._trackers):
+                self._send(tracker, None, (index, index))
+            return
+        if self._awaited:
+            self._changed.note(key, index, _writer(change))
+        if key in self._readers:
+            self._invalidate(key, index, _writer(change))
+
+    def _invalidate(self, key: bytes, index: Index, writer: int) -> None:
+        readers = self._readers.pop(key)
+        self._bytes -= KEY_BYTES + len(key) + READER_BYTES * len(readers)
+        for tracker in readers:
+            if not (tracker.ended or _is_own(tracker, writer)):
+                self._send(tracker, [key], (index, index))
 
     def _broadcast(self, touched: Sequence[Touched]) -> None:
         """Send the invalidations of BCAST clients, in one message per prefix."""
-        writers: dict[bytes, ClientState | None] = {}
+        writers: dict[bytes, int] = {}
         for one in touched:
             if one.key is not None:
                 writer = _writer(one)
-                writers[one.key] = writer if writers.get(one.key, writer) is writer else None
+                writers[one.key] = writer if writers.get(one.key, writer) == writer else _NOBODY
         for prefix, trackers in list(self._prefixes.items()):
             keys = [key for key in writers if key.startswith(prefix)]
             for tracker in list(trackers):
                 client = tracker.client
-                own = [key for key in keys if not (tracker.no_loop and writers[key] is client)]
+                own = [key for key in keys if not _is_own(tracker, writers[key])]
                 if seen := [key for key in own if self._may_see(client, key)]:
                     self._send(tracker, seen, (touched[0].index, touched[-1].index))
 
-    def _send(
-        self, tracker: TrackingState, keys: Sequence[bytes] | None, changes: Changes | None = None
-    ) -> None:
+    def _send(self, tracker: TrackingState, keys: Sequence[bytes] | None, changes: Changes) -> None:
         """Send a client an invalidation of `keys`; None means all keys."""
         target: ClientState | None = tracker.client
         if tracker.redirect:
@@ -212,32 +284,40 @@ class Tracking:
             tracker.broken = True
             if tracker.client.resp3:
                 broken = Push([b"tracking-redir-broken", tracker.redirect])
-                self._deliver(tracker.client, encode_reply(broken, True))
+                self._deliver(tracker.client, encode_reply(broken, True), None)
             return
         content: Reply = None if keys is None else list(keys)
         if target.resp3:
-            data = encode_reply(Push([b"invalidate", content]), True)
-            if changes is None or self._deliver_early is None:
-                self._deliver(target, data)
-            else:
-                self._deliver_early(target, data, changes)
+            self._deliver(target, encode_reply(Push([b"invalidate", content]), True), changes)
         elif tracker.redirect and any(target.subscribed.values()):
-            self._deliver(target, encode_reply(Push([b"message", CHANNEL, content]), False))
+            self._deliver(target, encode_reply(Push([b"message", CHANNEL, content]), False), None)
 
 
-def _writer(change: Touched) -> ClientState | None:
-    """Return the client that changed a key, for NOLOOP; None unless a single client of this node did."""
-    if change.writer is None or change.writer.owner is None:
-        return None
+def _writer(change: Touched) -> int:
+    """Return the ID of the client that changed a key; `_NOBODY` unless a single client of this node did."""
+    if change.writer is None:
+        return _NOBODY
     state: ClientState | None = getattr(change.writer.owner, "state", None)
-    return state
+    return _NOBODY if state is None else state.id
 
 
-def keys_read(request: Request) -> Iterator[bytes]:
-    """Yield the keys that a request's commands have read without changing them."""
+def _is_own(tracker: TrackingState, writer: int) -> bool:
+    """Tell whether NOLOOP keeps a change from a client."""
+    return tracker.no_loop and writer == tracker.client.id
+
+
+def _place(request: Request) -> Index:
+    """Return the index after whose changes a request is taken. A write's reads may follow its own changes."""
+    return request.seen_index + (1 if request.kind is RequestKind.WRITE else 0)
+
+
+def keys_read(request: Request) -> list[bytes]:
+    """Return the keys that a request's commands have read without changing them."""
+    keys: list[bytes] = []
     for argv in unwrap_transactions([*request.commands, *[argv for _, argv in request.reads]]):
-        yield from _keys_of(argv)
-    yield from request.seen_keys
+        keys += _keys_of(argv)
+    keys += request.seen_keys
+    return keys
 
 
 def _keys_of(argv: list[bytes]) -> list[bytes]:
