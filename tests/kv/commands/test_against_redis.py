@@ -265,6 +265,31 @@ def test_random_transactions_get_the_replies_of_redis(redis, seed):
         assert redis.ask([[b"MULTI"], *reads, [b"EXEC"]]).endswith(answer)
 
 
+CHANGES_OF_KEYS = (
+    *("SET {0} v", "SET {0} v NX", "DEL {0}", "DEL {0} {1}", "PEXPIREAT {0} 1", "RPUSH {0} v", "LPOP {0}"),
+    *("HSET {0} f v", "HDEL {0} f", "SUNIONSTORE {0} z", "RENAME {0} {1}", "MOVE {0} 1", "COPY {0} {1} DB 1"),
+)
+REPLACEMENTS = "FLUSHDB", "FLUSHALL", "SWAPDB 0 1"
+
+
+@pytest.mark.oracle
+@pytest.mark.parametrize("seed", range(3))
+def test_a_watch_aborts_when_that_of_redis_does(redis, seed):
+    """After a flush or a swap it always aborts. Redis lets it pass if the key existed in neither database."""
+    rng, ours, came_and_went = random.Random(seed), Upgraded(), 0
+    for _ in range(1000):
+        key = rng.choice((b"a", b"b"))
+        forms = rng.choices([*CHANGES_OF_KEYS * 5, *REPLACEMENTS], k=rng.randrange(6))
+        commands = [form.format(*rng.sample("abc", 2)).encode().split() for form in forms]
+        [seen], existed = ours.machine.read([b"RAFT.VERSIONS", key]), ours.machine.read([b"EXISTS", key])
+        theirs = redis.ask([[b"WATCH", key], *commands, [b"MULTI"], [b"EXEC"]]).endswith(b"*-1\r\n")
+        header = [[b"EXEC", b"%d" % len(commands)]] * (rng.random() < 0.3)
+        aborts = ours.ask([*header, *commands, [b"EXEC", b"0", key, seen]], [])[-1] != []
+        assert aborts == (theirs or not set(forms).isdisjoint(REPLACEMENTS)), (key, commands)
+        came_and_went += theirs and not existed and not ours.machine.read([b"EXISTS", key])
+    assert came_and_went > 5
+
+
 def numbers(data: bytes) -> list[int]:
     return [int(part) for part in data.decode().replace(":", "").split()]
 

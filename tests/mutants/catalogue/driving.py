@@ -179,8 +179,8 @@ DRIVING = (
         100,
         (
             "kv.state.keyspace:Keyspace.version",
-            "record = self.header(key)",
-            "record = self.records.get(self.name(key))",
+            "exists = self.header(key) is not None",
+            "exists = self.records.get(self.name(key)) is not None",
         ),
         focus=BULK,
     ),

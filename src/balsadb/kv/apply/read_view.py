@@ -42,6 +42,7 @@ class ReadView:
         space.features.newest_limits = live.features.newest_limits
         space.features.set_level(live.features.level)
         space.databases = live.databases.copy()
+        space.removals = live.removals.copy()
         space.index = live.index
         space.position = live.position
         space.pass_time(live.log_time_ms, live.has_overdue)

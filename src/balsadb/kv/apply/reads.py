@@ -48,6 +48,7 @@ from balsadb.kv.protocol.wrappers import (
 from balsadb.kv.state.faults import Fault
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.page_ownership import owner_among
+from balsadb.kv.state.removals import is_unchanged
 from balsadb.kv.store.shared_ids import DamagedTree
 
 _READS: Final = READS  # a module-level alias: mypyc looks up an imported name on every use
@@ -114,7 +115,7 @@ def _check_watched(space: Keyspace, watched: list[bytes], commands: list[list[by
             return denied
     for at in range(0, len(watched), 2):
         space.meter.add(1)
-        if space.version(watched[at]) != watched[at + 1]:
+        if not is_unchanged(watched[at + 1], space.version(watched[at])):
             return NullArray()
     return None
 

@@ -244,6 +244,21 @@ class _Shards(StatePart):
         return (space.state.shards.data,) if space.state.shards.data else ()
 
 
+class _Removals(StatePart):
+    def load(self, space: Keyspace, source: StoredState) -> None:
+        try:
+            space.removals.load(source.metadata.removals)
+        except msgspec.MsgspecError as error:
+            raise LocalFault(f"the trace of removed keys in the state can't be read: {error}") from error
+
+    def fields(self, space: Keyspace) -> Fields:
+        return {"removals": space.removals.encode()}
+
+    def digest(self, space: Keyspace) -> tuple[object, ...]:
+        data = space.removals.encode()
+        return (data,) if data else ()
+
+
 def all_parts(safeguards: Safeguards) -> list[StatePart]:
     """Return the parts in the order in which they are loaded. The digest's format depends on it."""
     return [
@@ -258,4 +273,5 @@ def all_parts(safeguards: Safeguards) -> list[StatePart]:
         _Usage(),
         _LargeRequests(),
         _Shards(),
+        _Removals(),
     ]

@@ -25,6 +25,7 @@ from balsadb.kv.protocol.event_classes import FOLLOWED
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Blocked, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.removals import is_unchanged
 from balsadb.kv.state.session_record import checksum_of
 
 
@@ -54,8 +55,9 @@ def run_transaction(
     if space.spent > space.spent_max:
         return OVER_BUDGET
     watched = commands[position][HEADERS[commands[position][0]] :]
-    if any(space.version(key) != version for key, version in zip(watched[::2], watched[1::2], strict=True)):
-        return NullArray()
+    for at in range(0, len(watched), 2):
+        if not is_unchanged(watched[at + 1], space.version(watched[at])):
+            return NullArray()
     last = commands[position + count]
     configures = len(last) > 0 and last[0] == CONFIG_SET and space.features.settings_in_transactions
     stop = position + count if configures else position + count + 1

@@ -47,7 +47,7 @@ LENIENT: Final = 6
 SOUND: Final = 7
 """Feature level 7: no two keys share pages."""
 LEVEL_8: Final = 8
-"""Feature level 8, that of release 0.8.0."""
+"""Feature level 8: WATCH notices a key that came and went."""
 AGREED: Final = (TYPES, ROBUST, TRANSPARENT, LENIENT, SOUND, LEVEL_8)
 """The feature levels that a leader can raise its cluster to once all members support them, ascending."""
 NEWEST: Final = LEVEL_8
@@ -206,6 +206,9 @@ class Features:
         """Each random command of a logged script gets new numbers, instead of those of the first."""
         self.free_counts = level >= SOUND
         """The reply to PUBLISH is charged nothing, like the number that a session repeats after a restart."""
+
+        self.traced_removals = level >= LEVEL_8
+        """Removed keys leave a trace for WATCH (`kv.state.removals`). Before, all missing keys are alike."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from balsadb.errors import InvariantError
@@ -29,6 +29,7 @@ from balsadb.kv.protocol.reply import Blocked, ErrorReply, Publication, Reply
 from balsadb.kv.state import checksum
 from balsadb.kv.state.observations import Observations
 from balsadb.kv.state.page_ownership import check_key, drop_pages
+from balsadb.kv.state.removals import Removals
 from balsadb.kv.state.rng import Rng
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.state.size_ledger import SizeLedger
@@ -97,6 +98,7 @@ class Keyspace(RecordSpace):
         "inside",
         "observed",
         "origin",
+        "removals",
         "scripting",
         "seeds",
         "sizes",
@@ -123,6 +125,7 @@ class Keyspace(RecordSpace):
         """The nested keyspace that buffers a transaction's writes. It is reused for each transaction."""
         self.observed = Observations()
         self.sizes = SizeLedger(records, self.databases, self.observed)
+        self.removals = Removals()
         self.scripting = 0
         """0 outside scripts, 1 while a read-only script runs, and 2 while any other script runs."""
         self.caller: AccountView | None = None
@@ -155,6 +158,7 @@ class Keyspace(RecordSpace):
         reader = Keyspace(self.records, self.state, self.inside, True, itertools.count(seed))
         reader.features = self.features
         reader.databases = self.databases
+        reader.removals = self.removals
         reader.meter = self.meter
         reader.observed = self.observed
         return reader
@@ -186,6 +190,7 @@ class Keyspace(RecordSpace):
         inner.features = self.features
         inner.meter = self.meter
         inner.databases.is_shared = True
+        inner.removals = Removals(is_buffer=True)
         inner._follow(self)
         return inner
 
@@ -217,6 +222,7 @@ class Keyspace(RecordSpace):
         if len(self.checksum_input) >= CHECKSUM_ITEMS_MAX:
             self.fold_checksum_input()
         self.databases.take(inner.databases)
+        self.removals.take(inner.removals)
         self.observed.take(inner.observed)
         self.state = inner.state
         self.select(self.database)
@@ -228,6 +234,7 @@ class Keyspace(RecordSpace):
         assert isinstance(inner.records, OverlayStore)
         self.looked += inner.looked
         inner.records.discard()
+        inner.removals.discard()
         inner.observed.discard()
         inner.checksum_input.clear()
         inner.sizes.pending.clear()
@@ -302,9 +309,10 @@ class Keyspace(RecordSpace):
         raise CommandFailed(WRONG_TYPE)
 
     def version(self, key: bytes) -> bytes:
-        """Return the revision of a key's last change, which WATCH compares; `0` if the key does not exist."""
-        record = self.header(key)
-        return b"0" if record is None else b"%d:%d" % (record[INDEX], record[POSITION])
+        """Return what WATCH keeps of a key, and EXEC compares (`kv.state.removals`)."""
+        exists = self.header(key) is not None
+        cell = self.records.peek(self.name(key)) if exists or self.features.traced_removals else None
+        return self.removals.version(self.database, key, cell, not exists)
 
     def write(self, key: bytes, value: bytes) -> ErrorReply | None:
         """Set a key to a string without a TTL; return the error reply if that fails."""
@@ -460,7 +468,10 @@ class Keyspace(RecordSpace):
         self._changed(name, value, deadline_ms != 0, None, 0)
         if deadline_ms:
             self.writable.set_expiry_entry(make_expiry_entry(deadline_ms, name), False)
-        self.add_effect((self.database, self.key(name), None))
+        key = self.key(name)
+        if self.features.traced_removals:
+            self.removals.note_key(self.database, key)
+        self.add_effect((self.database, key, None))
 
     # -------------------------------------------------------------- collections
 
@@ -589,19 +600,19 @@ class Keyspace(RecordSpace):
 
     # ---------------------------------------------------------------- databases
 
-    def clear(self) -> None:
-        """Delete all keys of all databases."""
+    def clear(self, used: Iterable[int] = range(DATABASES)) -> None:
+        """Delete all keys of all databases, of which only the `used` ones may have any."""
         self.writable.clear()
         self.databases.clear()
         self.sizes.pending.clear()
-        self._replaced("clear")
+        self._replaced("clear", used)
 
     def clear_database(self) -> None:
         """Delete all keys of the selected database, in constant time."""
         _check_writable(self)
-        self._replaced(("clear", self.database))
+        self._replaced(("clear", self.database), [self.database])
         if self.databases.is_alone(self.database):
-            self.clear()
+            self.clear([])
             return
         ranges, count = self.databases.drop(self.database, len(self.records))
         self.writable.drop(ranges, count)
@@ -611,9 +622,12 @@ class Keyspace(RecordSpace):
         """Exchange two databases."""
         _check_writable(self)
         self.databases.swap(one, other)
-        self._replaced(("swap", one, other))
+        self._replaced(("swap", one, other), [] if one == other else [one, other])
 
-    def _replaced(self, effect: object) -> None:
+    def _replaced(self, effect: object, databases: Iterable[int]) -> None:
+        if self.features.traced_removals:
+            for database in databases:
+                self.removals.note_database(database)
         self.checksum_input.append(effect)
         self.observed.database_replaced = True
         self.select(self.database)

@@ -78,7 +78,9 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
     usage: PlainUsage | None = None
     """The size of each database and its number of keys with a TTL; None if they were never counted."""
     shards: bytes = b""
-    """The encoded shard map (`kv.protocol.shard_map`). If it is empty, the field is not stored."""
+    """The encoded shard map (`kv.protocol.shard_map`). From here on, trailing empty fields are not stored."""
+    removals: bytes = b""
+    """The encoded trace of removed keys (`kv.state.removals`)."""
 
 
 _DECODER: Final = Decoder(StateMetadata)
@@ -103,7 +105,9 @@ def encode_metadata(metadata: StateMetadata) -> bytes:
     """Encode metadata for a checkpoint."""
     if metadata.version <= STATE_VERSION_WITHOUT_ROBUST:
         return msgspec.msgpack.encode(msgspec.structs.astuple(metadata)[:_FIELDS_WITHOUT_ROBUST])
-    return msgspec.msgpack.encode(metadata if metadata.shards else msgspec.structs.astuple(metadata)[:-1])
+    if metadata.removals:
+        return msgspec.msgpack.encode(metadata)
+    return msgspec.msgpack.encode(msgspec.structs.astuple(metadata)[: -1 if metadata.shards else -2])
 
 
 def version_of(users: bytes, level: int) -> int:
