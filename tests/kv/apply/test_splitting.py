@@ -193,8 +193,8 @@ def test_below_its_feature_level_the_command_is_unknown():
 def test_a_state_without_shards_is_stored_as_before(parent):
     with_map = parent.machine.freeze().metadata
     assert decode_map(decode_metadata(encode_metadata(with_map)).shards) == parent.map
-    without = encode_metadata(replace(with_map, shards=b""))
-    assert int.from_bytes(without[1:3]) == len(with_map.__struct_fields__) - 1
+    without = encode_metadata(replace(with_map, shards=b"", removals=b""))
+    assert int.from_bytes(without[1:3]) == with_map.__struct_fields__.index("shards")
 
 
 def test_a_child_hides_the_other_databases_at_once_and_then_drops_them(child):

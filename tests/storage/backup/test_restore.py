@@ -2,13 +2,17 @@
 
 import os
 import shutil
+from contextlib import closing
 
 import pytest
+from msgspec.structs import replace
 from state_kit import CLUSTER_TEXT, RECORDS, fingerprint, make_state, metadata, start
 
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.protocol.event_classes import FOLLOWED
+from balsadb.kv.protocol.features import LEVEL_8, SOUND
 from balsadb.kv.state.sessions import Session
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.metadata import encode_metadata
@@ -79,6 +83,45 @@ def test_it_goes_on_behind_the_backup_in_a_higher_term_and_knows_nothing_of_the_
     assert recovered.terms == ((9, 5),)
     state = recovered.hard_state
     assert (state.term, state.vote, state.commit) == (5, 0, 9)
+
+
+def restored_at_level(level, place, index=9, log_time_ms=1_700_000_000_000):
+    """Restore a backup of a cluster with a change feed; return what `machine` does."""
+    held = metadata(len(RECORDS), level=level, events=FOLLOWED)
+    place.mkdir()
+    make_state(place / "state", RECORDS, replace(held, index=index, log_time_ms=log_time_ms))
+    with closing(StateStore(str(place / "state"), read_only=True)) as store:
+        write_backup(str(place / "file"), store, 5)
+    run(place / "file", place / "d")
+    return machine(place / "d")
+
+
+def test_the_change_feed_refuses_the_revisions_of_the_old_cluster(tmp_path):
+    restored, store = restored_at_level(LEVEL_8, tmp_path / "new")
+    with closing(store):
+        for _ in range(5):
+            restored.apply_empty(restored.applied_index + 1, 5, 0)
+        for revision in 8, 9, 12, 10**12:
+            assert restored.read([b"CHANGES", b"", b"%d" % revision]).text.startswith(b"COMPACTED")
+        newest = restored.applied_index
+        assert restored.read([b"CHANGES", b"", b"%d" % (newest - 5)]) == [newest, []]
+
+
+def test_the_restores_of_two_backups_begin_far_apart(tmp_path):
+    starts = []
+    for hour in range(2):
+        restored, store = restored_at_level(
+            LEVEL_8, tmp_path / str(hour), 9 + hour, 10**12 + hour * 3_600_000
+        )
+        starts.append(restored.applied_index)
+        store.close()
+    assert starts[1] - starts[0] > 3_600_000
+
+
+def test_a_backup_of_level_7_begins_at_its_index_as_with_release_0_7_0(tmp_path):
+    restored, store = restored_at_level(SOUND, tmp_path / "new")
+    with closing(store):
+        assert restored.applied_index == 9
 
 
 def test_a_hash_whose_fields_expire_goes_with_the_last_one(tmp_path):

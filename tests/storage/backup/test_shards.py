@@ -92,7 +92,8 @@ def test_databases_whose_generations_and_collection_ids_collide_are_all_restored
     assert owners(info) == {"home": (0, 4, 5), "cache": (1,), "queue": (2, 3)}
     new = family.restored()
     assert new.machine.state.shards.map == ShardMap()
-    assert new.machine.applied_index == cache.machine.applied_index > home.machine.applied_index
+    jump = INDEX_GAP + new.machine.log_time_ms
+    assert new.machine.applied_index - jump == cache.machine.applied_index > home.machine.applied_index
     assert [new.read(number, "DBSIZE") for number in range(5)] == [1, 2, 1, 1, 0]
     assert new.do(0, "FCALL", "f", 0) == 7
     assert new.read(2, "PTTL", b"\xff stays") == 5_000
@@ -195,7 +196,8 @@ def test_a_partial_backup_is_marked_and_continues_beyond_the_log_of_the_missing_
     assert family.back_up(lost, "again", without=["lost"]) == info
     new = family.restored()
     assert (new.read(1, "KEYS", "*"), new.read(2, "GET", "k")) == ([b"b"], b"v")
-    assert new.machine.applied_index == lost.machine.applied_index + INDEX_GAP
+    jump = INDEX_GAP + new.machine.log_time_ms
+    assert new.machine.applied_index - jump == lost.machine.applied_index + INDEX_GAP
 
     family.back_up(home, "whole")
     partial = (family.path / "file").read_bytes()

@@ -47,7 +47,7 @@ LENIENT: Final = 6
 SOUND: Final = 7
 """Feature level 7: no two keys share pages."""
 LEVEL_8: Final = 8
-"""Feature level 8: WATCH notices a key that came and went."""
+"""Feature level 8: WATCH notices a key that came and went, and revisions jump in a restore."""
 AGREED: Final = (TYPES, ROBUST, TRANSPARENT, LENIENT, SOUND, LEVEL_8)
 """The feature levels that a leader can raise its cluster to once all members support them, ascending."""
 NEWEST: Final = LEVEL_8
@@ -209,6 +209,8 @@ class Features:
 
         self.traced_removals = level >= LEVEL_8
         """Removed keys leave a trace for WATCH (`kv.state.removals`). Before, all missing keys are alike."""
+        self.restore_gap = level >= LEVEL_8
+        """Revisions jump in a restore. Nodes that different releases restore must begin at the same index."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 

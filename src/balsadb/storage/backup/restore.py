@@ -1,7 +1,7 @@
 """Restores a backup as the data directory of a node in a new cluster (rule M4).
 
 Every node of the new cluster is restored from the same backup, so all start with the same state: the backup's
-data and log index, with a term above the backup's. The old cluster's members, origins and state digests are
+data, with a log index and a term above the backup's. The old cluster's members, origins and state digests are
 dropped. The new cluster has no id yet: its first leader generates one, as in any new cluster (rule W5). Until
 then, peers compare the backup's checksum, stored in `META`, in their connection handshake. So they refuse an
 empty node, a node restored from another backup, and a node of the old cluster at the same address.
@@ -23,6 +23,7 @@ import msgspec
 
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.protocol.features import features_at
+from balsadb.kv.protocol.shard_map import INDEX_GAP
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.key_encoding import is_key
 from balsadb.kv.store.large_values import encode_stub
@@ -139,11 +140,20 @@ def check_room(directory: str, backup_bytes: int) -> None:
         raise StorageError(f"{directory}: {free} bytes are free and the backup has {backup_bytes}")
 
 
+def first_index(info: BackupInfo) -> int:
+    """Return the log index of a restored state: above all that the old cluster reached after the backup.
+
+    So the change feed refuses the old cluster's revisions. Log time keeps the restores of two backups of one
+    cluster apart.
+    """
+    return info.index + INDEX_GAP + info.log_time_ms if features_at(info.level).restore_gap else info.index
+
+
 def metadata_of(info: BackupInfo, members: Sequence[NodeId]) -> StateMetadata:
     """Return the metadata of a state that is restored from a backup."""
     return StateMetadata(
         version=version_of(info.users, info.level),
-        index=info.index,
+        index=first_index(info),
         # Start in a term above the backup's, so that no entry covered by the backup looks newer than the new
         # cluster's entries.
         term=info.term + 1,
@@ -174,17 +184,16 @@ def _make(
     seconds: float,
 ) -> None:
     """Durably create the node's state, log and `META` in the directory `work`."""
-    info = summary.info
-    metadata = metadata_of(info, members)
+    metadata = metadata_of(summary.info, members)
     states = StateDirectory(files, f"{work}/group-0/state")
     files.make_directories(states.path)
     path = states.fresh()
     checksum = fill(path, backup, summary, metadata, seconds)
     make_durable(files, path)
-    states.switch(os.path.basename(path), info.index)
+    states.switch(os.path.basename(path), metadata.index)
     # Create an empty WAL, as after a snapshot install: the log starts after the restored state's index, in
     # that state's term, with no vote.
-    wal, _ = open_log(files, f"{work}/group-0/wal", meta.store_id, WalOptions(), metadata, info.index)
+    wal, _ = open_log(files, f"{work}/group-0/wal", meta.store_id, WalOptions(), metadata, metadata.index)
     wal.close()
     file = files.open(f"{work}/META", create=True)
     try:
