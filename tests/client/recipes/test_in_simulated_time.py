@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import pickle
 
 import pytest
@@ -48,6 +49,16 @@ async def taken(client, **options):
     queue = client.queue("q", **options)
     await client.call(queue.put, "a")
     return queue, await client.call(queue.get, 0)
+
+
+def test_a_lease_is_held_although_its_object_is_dropped(client, rival, lease):
+    async def program():
+        assert await client.call(lease(client).acquire)
+        await client.sleep(1)
+        gc.collect()
+        assert not await rival.call(lease(rival).acquire, True, 100)
+
+    play(client, program)
 
 
 # ---------------------------------------------------------------------- settling inside a block

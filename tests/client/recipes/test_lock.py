@@ -180,11 +180,14 @@ def test_a_thread_whose_lease_was_lost_neither_has_nor_releases_that_of_the_next
         lock.release()
 
 
-@pytest.mark.alone
-def test_one_that_is_dropped_without_release_ends(clerk, other):
-    clerk.lock("l", ttl=0.5).acquire()
-    gc.collect()
-    assert other.lock("l").acquire(timeout=3)
+def test_a_lease_ends_although_freezegun_has_stopped_the_clock(clerk, other, monkeypatch):
+    frozen = time.monotonic()
+    with monkeypatch.context() as patch:
+        patch.setattr(time, "monotonic", lambda: frozen)
+        lock = clerk.lock("l", ttl=0.3, renew=False)
+        lock.acquire()
+        assert other.lock("l").acquire()
+        assert not lock.held
 
 
 def test_wrong_use_gets_a_sentence(clerk, servers):

@@ -24,7 +24,7 @@ BUGS = {
     ),
     "the first renewal waits a third of the TTL": (
         "renewal:until_renewal",
-        ("max(0.0, min(ends_at - time.monotonic() - ttl * 2 / 3, ttl / 3))", "ttl / 3"),
+        ("max(0.0, min(ends_at - now() - ttl * 2 / 3, ttl / 3))", "ttl / 3"),
     ),
     "a renewal needs room": ("leases:LeasedSlots._extension", ("_EXTEND", "_EXTEND.removeprefix(EXEMPT)")),
     "a block acknowledges twice": (
@@ -32,7 +32,7 @@ BUGS = {
         ("self._outcome = _ACKNOWLEDGED", "self._possible_acks = 0"),
     ),
     "a late grant is taken as it is": ("renewal:is_short", ("< ttl / 2", "<= 0")),
-    "a failed renewal is the last": ("renewal:renew", ("has_failed = True", "return True")),
+    "a failed renewal is the last": ("renewal:renew", ("has_failed = True", "return")),
     "a block releases the next holder": (
         "holds:Holds.end_block",
         ("in reversed(holds) if block.covers(hold)", "in reversed(holds)"),

@@ -38,8 +38,8 @@ class Recipes(Generic[Text]):
     ) -> Lock[AnyClerk]:
         """Return a distributed lock, not yet acquired. It is freed `ttl` seconds after its holder dies.
 
-        The lease is renewed in the background while the lock is held, unless `renew` is False. `on_lost` is
-        called if renewal fails.
+        The lease is renewed in the background until the lock is released or the Clerk is closed, unless
+        `renew` is False. `on_lost` is called if renewal fails.
         """
         from balsadb.client.recipes.lock import Lock
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-import time
 from datetime import timedelta
 from typing import Final
 
 from balsadb.client.protocol.encoding import Word
 from balsadb.client.protocol.operations import as_it_is, ask
+from balsadb.client.recipes.clock import now
 from balsadb.client.recipes.renewal import until_renewal
 from balsadb.client.recipes.steps import (
     EXEMPT,
@@ -87,11 +87,11 @@ class Barrier(Recipe[AnyClerk]):
     def _arrive(self, id: str, end: float) -> Steps[int | None]:
         ttl = self._ttl_ms / 1000
         while True:
-            ends_at = time.monotonic() + ttl
+            ends_at = now() + ttl
             number: int = yield enduring(run(_ARRIVE, self._keys, id, self._ttl_ms, self.parties), end)
             if number >= 0:
                 return number
-            left = end - time.monotonic()
+            left = end - now()
             # On timeout, remove this client from the waiting parties. If it was not among them, the barrier
             # may have just opened, so loop again instead of giving up.
             if left <= 0 and (yield ask(as_it_is, b"HDEL", self._keys[0], id)):

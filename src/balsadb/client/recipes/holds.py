@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import itertools
 import os
-import time
 from collections.abc import Callable
 from typing import Final, NamedTuple, Self
 from weakref import WeakKeyDictionary, WeakSet
 
 from balsadb.client.protocol.history import Pin
+from balsadb.client.recipes.clock import now
 
 _NUMBERS: Final = itertools.count()
 
@@ -18,7 +18,6 @@ class Hold:
     """One acquisition of a lock, semaphore or election: its fencing token, and when its lease ends."""
 
     __slots__ = (
-        "__weakref__",
         "caller",
         "ends_at",
         "id",
@@ -52,7 +51,7 @@ class Hold:
     @property
     def is_sure(self) -> bool:
         """Tell whether the lease is certainly still valid."""
-        return not (self.is_lost or self.pin.is_broken) and time.monotonic() < self.ends_at
+        return not (self.is_lost or self.pin.is_broken) and now() < self.ends_at
 
 
 class Block(NamedTuple):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
@@ -13,6 +12,7 @@ from balsadb.client.front import Text
 from balsadb.client.protocol.encoding import to_text
 from balsadb.client.protocol.history import Pin
 from balsadb.client.protocol.operations import Operation, ask
+from balsadb.client.recipes.clock import now
 from balsadb.client.recipes.renewal import is_short, renew
 from balsadb.client.recipes.steps import (
     EXEMPT,
@@ -162,7 +162,7 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
 
     def _hide(self, duration_ms: int, may_shorten: bool) -> Steps[None]:
         self._check_open()
-        ends_at = time.monotonic() + duration_ms / 1000
+        ends_at = now() + duration_ms / 1000
         if may_shorten:
             self.ends_at = min(self.ends_at, ends_at)
         hiding = self._asking(int, "extend" if may_shorten else "renew", duration_ms)
@@ -224,7 +224,7 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
         """Tell whether a refusal is due to an earlier `ack`. Raises `OutcomeUnknown` if it may be."""
         if reply != _GONE or not self._possible_acks:
             return False
-        if self._outcome == _ACKNOWLEDGED or (time.monotonic() < self.ends_at and not self._wants_retry):
+        if self._outcome == _ACKNOWLEDGED or (now() < self.ends_at and not self._wants_retry):
             return True
         raise OutcomeUnknown(
             f"job {to_text(self.id)} is gone: by an earlier ack, or by another consumer after its time"

@@ -11,14 +11,13 @@ the waiters. A dead holder sends no message, so waiters also retry when the earl
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Final
-from weakref import ref
 
 from balsadb.client.protocol.encoding import Word
 from balsadb.client.protocol.operations import Operation, as_it_is, ask
+from balsadb.client.recipes.clock import now
 from balsadb.client.recipes.holds import Hold, Holds
 from balsadb.client.recipes.renewal import is_short, renew
 from balsadb.client.recipes.steps import (
@@ -144,7 +143,7 @@ class LeasedSlots(Managed[AnyClerk]):
         given_back: Word = ""
         late_grants = 0
         while True:
-            hold = Hold(id, time.monotonic() + ttl, caller)
+            hold = Hold(id, now() + ttl, caller)
             asking = run(script, self._keys, id, self._ttl_ms, self._count, given_back)
             try:
                 hold.token, wait_ms = yield enduring(asking.pinned(hold.pin), end)
@@ -153,7 +152,7 @@ class LeasedSlots(Managed[AnyClerk]):
                 continue
             hold.pin.is_fixed = True
             script = EXEMPT + _ACQUIRE  # a client that already waits needs no room
-            left = end - time.monotonic()
+            left = end - now()
             if not hold.token:
                 if left <= 0:
                     return False
@@ -161,7 +160,7 @@ class LeasedSlots(Managed[AnyClerk]):
                 try:
                     given_back = (yield from message(self._keys[1], seconds, end, left + GRACE)) or ""
                 except (NotApplied, OutcomeUnknown):
-                    if time.monotonic() < end:
+                    if now() < end:
                         raise
                     return False
                 continue
@@ -176,7 +175,7 @@ class LeasedSlots(Managed[AnyClerk]):
                 return False
             given_back = id  # exchanges the lease for a whole one
         if self._renews:
-            hold.stop = self._clerk._follow_aside(_keep(ref(hold), self._extension(hold), ttl, self._on_lost))
+            hold.stop = self._clerk._follow_aside(_keep(hold, self._extension(hold), ttl, self._on_lost))
         self._holds.add(hold, begins_block)
         return True
 
@@ -216,7 +215,7 @@ class LeasedSlots(Managed[AnyClerk]):
     def _extend(self, caller: object, ttl: float | timedelta | None) -> Steps[None]:
         hold = self._hold(caller)
         ttl_ms = self._ttl_ms if ttl is None else milliseconds("ttl", ttl)
-        asked_at = time.monotonic()
+        asked_at = now()
         if not (hold.is_lost or (yield from under_lease(self._extension(hold, ttl_ms)))):
             hold.is_lost = True
         if hold.is_lost:
@@ -286,13 +285,10 @@ class LeasedSlots(Managed[AnyClerk]):
 
 
 def _keep(
-    found: Callable[[], Hold | None],
-    extension: Operation[bool],
-    ttl: float,
-    on_lost: Callable[[], object] | None,
+    hold: Hold, extension: Operation[bool], ttl: float, on_lost: Callable[[], object] | None
 ) -> Steps[None]:
-    """Renew a hold's lease, and report its loss."""
-    if (yield from renew(found, extension, ttl)) and (hold := found()) is not None:
-        hold.is_lost = True
-        if on_lost is not None and not hold.is_returned:
-            on_lost()
+    """Renew a hold's lease until `hold.stop`, even if the program has dropped the lock. Report its loss."""
+    yield from renew(lambda: hold, extension, ttl)
+    hold.is_lost = True
+    if on_lost is not None and not hold.is_returned:
+        on_lost()

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from typing import Final, Protocol
 
 from balsadb.client.protocol.operations import Operation
+from balsadb.client.recipes.clock import now
 from balsadb.client.recipes.steps import Steps, under_lease
 from balsadb.errors import ClientError, LeaseLost
 
@@ -24,18 +24,18 @@ class Leased(Protocol):
 
 def is_short(ends_at: float, ttl: float) -> bool:
     """Tell whether so little is left of a lease that it must be renewed before work under it begins."""
-    return ends_at - time.monotonic() < ttl / 2
+    return ends_at - now() < ttl / 2
 
 
 def until_renewal(ends_at: float, ttl: float) -> float:
     """Return the seconds until a renewal is due: when two thirds of `ttl` are left, or after one third."""
-    return max(0.0, min(ends_at - time.monotonic() - ttl * 2 / 3, ttl / 3))
+    return max(0.0, min(ends_at - now() - ttl * 2 / 3, ttl / 3))
 
 
 def renew(
     found: Callable[[], Leased | None], extension: Operation[bool], ttl: float, *, outlasts: bool = False
-) -> Steps[bool]:
-    """Renew a lease until it is lost or its holder (weak reference `found`) is gone. Tell if it was lost.
+) -> Steps[None]:
+    """Renew a lease until it is lost or `found`, which may be a weak reference, no longer returns it.
 
     A lease is lost when the servers refuse `extension`, or when it expires by the local clock. One that
     `outlasts` its expiry, as a job's does until another consumer takes the job, is lost only by a refusal.
@@ -46,26 +46,25 @@ def renew(
         del lease
         yield pause
         if (lease := found()) is None:
-            break
-        asked_at = time.monotonic()
+            return
+        asked_at = now()
         if not outlasts:
             extension.patience = lease.ends_at - asked_at
         try:
             if extension.patience <= 0 or not (yield from under_lease(extension)):
-                return True
+                return
         except LeaseLost:
-            return True
+            return
         except ClientError:
             has_failed = True
         else:
             has_failed = False
             lease.ends_at = max(lease.ends_at, asked_at + ttl)
-        if not outlasts and lease.ends_at <= time.monotonic():
-            return True
-    return False
+        if not outlasts and lease.ends_at <= now():
+            return
 
 
 def _until_retry(ends_at: float, ttl: float) -> float:
     """Return the pause after a failed renewal, which shrinks as the end of the lease approaches."""
-    left = ends_at - time.monotonic()
+    left = ends_at - now()
     return max(RETRY_MIN, min((left if left > 0 else ttl) / 3, ttl / 3, RETRY_MAX))

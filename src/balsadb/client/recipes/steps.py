@@ -11,7 +11,6 @@ seconds. `lock.release()` returns a `bool` with a `BlockingClerk`, and a corouti
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Coroutine, Generator
 from contextlib import suppress
 from datetime import timedelta
@@ -22,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, T
 from balsadb.client.commands.conversions import Value
 from balsadb.client.protocol.encoding import Word, to_bytes
 from balsadb.client.protocol.operations import Operation, as_it_is, ask
+from balsadb.client.recipes.clock import now
 from balsadb.errors import (
     ClientError,
     CommandError,
@@ -178,7 +178,7 @@ def _unobserved(operation: Operation[Any]) -> Steps[None]:
 
 def enduring(operation: Operation[T], end: float) -> Operation[T]:
     """Make a step of a wait outlast an outage until `end`, when the wait itself ends."""
-    operation.endurance = end - time.monotonic()
+    operation.endurance = end - now()
     return operation
 
 
@@ -235,4 +235,4 @@ def milliseconds(what: str, seconds: float | timedelta, least: int = 1) -> int:
 
 def until(timeout: float | None) -> float:
     """Return the deadline for `timeout`. None, or a negative value as in `threading`, means never."""
-    return inf if timeout is None or timeout < 0 else time.monotonic() + timeout
+    return inf if timeout is None or timeout < 0 else now() + timeout

@@ -6,7 +6,6 @@ the consumer dies first, the job is redelivered. After the last attempt it moves
 
 from __future__ import annotations
 
-import time
 from datetime import timedelta
 from typing import Final, Generic
 
@@ -15,6 +14,7 @@ from balsadb.client.front import Text
 from balsadb.client.protocol.encoding import Word, to_bytes
 from balsadb.client.protocol.history import Pin
 from balsadb.client.protocol.operations import Operation, as_it_is, ask
+from balsadb.client.recipes.clock import now
 from balsadb.client.recipes.job import Job
 from balsadb.client.recipes.steps import (
     EXEMPT,
@@ -130,7 +130,7 @@ class WorkQueue(Recipe[AnyClerk], Generic[AnyClerk, Text]):
         """Return the next job, waiting up to `timeout` seconds (None: forever). Return None on timeout."""
         end = until(timeout)
         while True:
-            ends_at = time.monotonic() + self._visibility_ms / 1000
+            ends_at = now() + self._visibility_ms / 1000
             pin = Pin(is_fixed=False)
             taking = run(_TAKE, [*self._keys, *self._dead], self._visibility_ms, self._attempts)
             try:
@@ -142,14 +142,14 @@ class WorkQueue(Recipe[AnyClerk], Generic[AnyClerk, Text]):
                 if (yield from job._refresh()):
                     return job
                 continue  # the reply was so late that another consumer has the job
-            left = end - time.monotonic()
+            left = end - now()
             if left <= 0:
                 return None
             waiting = message(self._keys[2], min(left, number / 1000), end, left + GRACE)
             try:
                 yield from interruptible(self._clerk, waiting, self._pass_on)
             except (NotApplied, OutcomeUnknown):
-                if time.monotonic() < end:
+                if now() < end:
                     raise
                 return None
 
