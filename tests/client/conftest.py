@@ -24,8 +24,8 @@ class BlockingFace(BlockingClerk):
     def scanned(self):
         return list(self.scan())
 
-    def ran(self, batch):
-        return batch.run()
+    def ran(self, batch, **options):
+        return batch.run(**options)
 
 
 class AsyncioFace:
@@ -47,9 +47,9 @@ class AsyncioFace:
 
         return self.runner.run(scan())
 
-    def ran(self, batch):
+    def ran(self, batch, **options):
         async def run():
-            return await batch.run()
+            return await batch.run(**options)
 
         return self.runner.run(run())
 

@@ -331,7 +331,7 @@ def test_results_of_batches_are_the_same(cluster, kind):
         batch = getattr(clerk, kind)()
         for name, given, named in calls:
             assert getattr(batch, name)(*given, **named) is batch
-        compare(calls, batch.run(), expected)
+        compare(calls, batch.run(raise_on_error=False), expected)
 
 
 @pytest.mark.slow

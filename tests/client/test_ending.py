@@ -120,8 +120,7 @@ def call(subject, name):
 async def finish(result):
     """Wait for what a method of either front has returned. For a `BlockingClerk` this never suspends."""
     if isinstance(result, Batch):
-        [error] = await finish(result.put("k", "v").run())
-        raise error
+        return await finish(result.put("k", "v").run())
     if isinstance(result, AsyncIterator):
         return await anext(result)
     if isinstance(result, Iterator):

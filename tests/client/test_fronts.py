@@ -226,10 +226,47 @@ def test_a_pipeline_runs_its_operations_in_their_order_each_for_itself(make_cler
     with ScriptedServer() as server:
         clerk = make_clerk([server.server])
         batch = clerk.pipeline().put("k", "v").get("k").increment("k").append("k", "w").get("none")
-        ok, value, error, length, none = clerk.ran(batch)
+        ok, value, error, length, none = clerk.ran(batch, raise_on_error=False)
         assert (ok, value, length, none) == (None, b"v", 2, None)
         assert isinstance(error, CommandError)
         assert clerk.ran(clerk.pipeline()) == []
+
+
+@pytest.mark.parametrize("kind", ["pipeline", "transaction"])
+def test_a_batch_raises_its_first_error_after_all_of_it_has_run(make_clerk, kind):
+    with ScriptedServer() as server:
+        clerk = make_clerk([server.server])
+        with pytest.raises(CommandError, match="not an integer"):
+            clerk.ran(getattr(clerk, kind)().put("k", "v").increment("k").append("k", "w"))
+        assert server.data == {b"k": b"vw"}
+
+
+def test_a_pipeline_that_reaches_no_server_raises(make_clerk, dead_server):
+    clerk = make_clerk([dead_server])
+    with pytest.raises(NotApplied):
+        clerk.ran(clerk.pipeline().put("k", "v").put("l", "w"))
+
+
+def test_a_pipeline_that_has_run_in_part_is_not_offered_for_a_retry(make_clerk):
+    with ScriptedServer() as server:
+        clerk = make_clerk([server.server], bytes_max=1000)
+        batch = clerk.pipeline().increment("n")
+        for _ in range(20):
+            batch.get("n")
+        with pytest.raises(OutcomeUnknown, match="a part of the pipeline may have run"):
+            clerk.ran(batch.put("k", "v").put("large", bytes(1000)))
+        assert server.data == {b"n": b"1"}
+
+
+@pytest.mark.parametrize("reads", [1, 16, 17])
+def test_the_retry_of_a_read_sees_no_later_write_of_its_pipeline(make_clerk, reads):
+    with ScriptedServer(close_after_doing, serve) as server:
+        clerk = make_clerk([server.server])
+        batch = clerk.pipeline().put("k", "old")
+        for _ in range(reads):
+            batch.get("k")
+        assert clerk.ran(batch.put("k", "new").get("k")) == [None, *[b"old"] * reads, None, b"new"]
+        assert clerk.retries
 
 
 @pytest.mark.patches
@@ -258,7 +295,7 @@ def test_a_transaction_is_done_once_though_its_answer_was_lost(make_clerk):
     with ScriptedServer(close_after_doing, serve) as server:
         clerk = make_clerk([server.server])
         batch = clerk.transaction().put("k", "v").append("k", "w").get("k").increment("k")
-        nothing, length, value, error = clerk.ran(batch)
+        nothing, length, value, error = clerk.ran(batch, raise_on_error=False)
         assert (nothing, length, value) == (None, 2, b"vw")
         assert isinstance(error, CommandError)
         assert server.data == {b"k": b"vw"}

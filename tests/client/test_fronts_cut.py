@@ -76,8 +76,9 @@ def test_pipelines_and_transactions(servers):
             done = round_ * 14
             pipeline = clerk.pipeline()
             for _ in range(10):
-                pipeline.increment("n")
-            assert sorted(pipeline.run()) == list(range(done + 1, done + 11))
+                pipeline.increment("n").get("n")
+            expected = [one for number in range(done + 1, done + 11) for one in (number, b"%d" % number)]
+            assert pipeline.run() == expected
             transaction = clerk.transaction().increment("n", 3).increment("n").append("log", "x")
             assert transaction.run() == [done + 13, done + 14, round_ + 1]
         assert clerk.retries > 5

@@ -36,7 +36,7 @@ def test_all_that_a_clerk_can_do(shared_cluster):
         assert clerk.exists("a", "none") == 1
         assert clerk.pipeline().put("a", "x").append("a", "y").get("a").run() == [None, 2, b"xy"]
         batch = clerk.transaction().append("a", "z").increment("n").get("a").increment("a")
-        length, number, value, error = batch.run()
+        length, number, value, error = batch.run(raise_on_error=False)
         assert (length, number, value) == (3, 43, b"xyz")
         assert isinstance(error, CommandError)
         with pytest.raises(CommandError, match="not an integer"):

@@ -13,7 +13,7 @@ from threading import get_ident
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
 
-from balsadb.client.batch import Batch, as_transaction
+from balsadb.client.batch import Batch, as_transaction, checked, in_rounds, read_all
 from balsadb.client.commands import Commands
 from balsadb.client.commands.changes import Changes
 from balsadb.client.core.call import Call
@@ -168,7 +168,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
     def pipeline(self) -> Batch[Awaitable[list[Any]]]:
         """Return a batch whose operations are sent together but are not atomic.
 
-        They run in order unless one has to be retried, in which case it may run after later ones.
+        They run in order, also when they are retried. In a spread database, that holds for each shard.
         """
         return Batch(self._run_all, atomic=False)
 
@@ -334,26 +334,29 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
         self._others.append(other)
         return other
 
-    async def _run_all(self, parts: list[Operation[Any]]) -> list[Any]:
+    async def _run_all(self, parts: list[Operation[Any]], raises: bool) -> list[Any]:
         sockets = self._here()
-        calls: list[Call] = []
-        try:
-            calls.extend(self._submit(part.command, sockets, self._patience, ordered=True) for part in parts)
-            answers = await asyncio.gather(*(call.owner for call in calls), return_exceptions=True)
-        except BaseException:
-            for call in calls:
-                self._core.abandon(call)
-            raise
-        return [
-            answer
-            if isinstance(answer, BaseException)
-            and not (isinstance(answer, ReplyLost) and part.reply_optional)
-            else self._read(part, answer)
-            for part, answer in zip(parts, answers, strict=True)
-        ]
+        deadline = sockets.loop.time() + self._patience
+        answers: list[Any] = []
+        for some in in_rounds(parts):
+            seconds = deadline - sockets.loop.time()
+            calls: list[Call] = []
+            try:
+                calls.extend(self._submit(part.command, sockets, seconds, ordered=True) for part in some)
+                answers += await asyncio.gather(*(call.owner for call in calls), return_exceptions=True)
+            except BaseException as error:
+                for call in calls:
+                    self._core.abandon(call)
+                if not (answers and isinstance(error, NotApplied)):
+                    raise
+                answers += [error] * (len(parts) - len(answers))
+                break
+        results = read_all(parts, answers, self._read)
+        return checked(parts, results) if raises else results
 
-    async def _run_transaction(self, parts: list[Operation[Any]]) -> list[Any]:
-        return await self._run(as_transaction(parts)) if parts else []
+    async def _run_transaction(self, parts: list[Operation[Any]], raises: bool) -> list[Any]:
+        results = await self._run(as_transaction(parts)) if parts else []
+        return checked(parts, results) if raises else results
 
     def connection_made(self, connection: Connection) -> None:
         """Report that a connection is open. The event loop calls this."""

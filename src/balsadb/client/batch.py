@@ -13,10 +13,11 @@ from datetime import timedelta
 from typing import Any, Generic, Self, TypeVar
 
 from balsadb.client.commands import Commands
+from balsadb.client.failover.routes import NEAR_COMMANDS, QUICK_READ, route_of
 from balsadb.client.protocol import operations
-from balsadb.client.protocol.encoding import Word, to_python, transaction
+from balsadb.client.protocol.encoding import Command, Kind, Word, to_python, transaction
 from balsadb.client.protocol.operations import Operation
-from balsadb.errors import CommandError
+from balsadb.errors import CommandError, NotApplied, OutcomeUnknown, ReplyLost
 
 R = TypeVar("R", covariant=True)
 
@@ -25,11 +26,10 @@ class Batch(Commands[Any], Generic[R]):
     """Queues operations; `run` sends them and returns their results in order.
 
     Each method adds one operation and returns the batch, so calls can be chained. Blocking commands such as
-    `blpop` don't block in a batch. A failed operation's exception is returned among the results, not raised.
-    Running a batch again repeats all of its operations.
+    `blpop` don't block in a batch. Running a batch again repeats all of its operations.
     """
 
-    def __init__(self, run: Callable[[list[Operation[Any]]], R], *, atomic: bool) -> None:
+    def __init__(self, run: Callable[[list[Operation[Any]], bool], R], *, atomic: bool) -> None:
         self._run = run
         self._atomic = atomic
         self._operations: list[Operation[Any]] = []
@@ -101,9 +101,71 @@ class Batch(Commands[Any], Generic[R]):
         """Queue any command. Result: its reply."""
         return self._add(operations.execute(*command))
 
-    def run(self) -> R:
-        """Send the queued operations and return their results. An empty batch returns an empty list."""
-        return self._run(self._operations.copy())
+    def run(self, raise_on_error: bool = True) -> R:
+        """Send the queued operations and return their results. An empty batch returns an empty list.
+
+        Raises the error of the first operation that has failed, which does not keep the others from running.
+        With `raise_on_error=False`, such errors are returned among the results.
+        """
+        return self._run(self._operations.copy(), raise_on_error)
+
+
+def in_rounds(parts: list[Operation[Any]]) -> list[list[Operation[Any]]]:
+    """Divide a pipeline into rounds, each of which is sent when the one before has its replies.
+
+    The retry of a read must not see a write that follows it. So a few quick reads before a write run in the
+    session, where a retry gets the first reply. After any other reads, a write begins a new round.
+    """
+    rounds: list[list[Operation[Any]]] = [[]]
+    reads: list[Operation[Any]] = []
+    for part in parts:
+        if part.command.kind is Kind.READ:
+            reads.append(part)
+            continue
+        if len(reads) <= NEAR_COMMANDS and all(map(_is_quick, reads)):
+            rounds[-1] += [*map(_in_session, reads), part]
+        else:
+            rounds[-1] += reads
+            rounds.append([part])
+        reads = []
+    rounds[-1] += reads
+    return rounds
+
+
+def _is_quick(read: Operation[Any]) -> bool:
+    return route_of([read.command.name]) == QUICK_READ and not read.command.is_long_read
+
+
+def _in_session(read: Operation[Any]) -> Operation[Any]:
+    return Operation(Command(Kind.ONCE, read.command.count, read.command.body), read.read)
+
+
+def read_all(
+    parts: list[Operation[Any]], answers: list[Any], read: Callable[[Operation[Any], Any], Any]
+) -> list[Any]:
+    """Convert the replies to a pipeline with `read`, and leave the exceptions among them."""
+    results = []
+    for part, answer in zip(parts, answers, strict=True):
+        if part.reply_optional and isinstance(answer, ReplyLost):
+            results.append(read(part, None))
+        else:
+            results.append(answer if isinstance(answer, BaseException) else read(part, answer))
+    return results
+
+
+def checked(parts: list[Operation[Any]], results: list[Any]) -> list[Any]:
+    """Return the results of a batch, or raise its first error.
+
+    `NotApplied` invites a retry of the whole batch, so it is raised only if none of the writes can have run.
+    """
+    error = next((result for result in results if isinstance(result, BaseException)), None)
+    if error is None:
+        return results
+    if isinstance(error, NotApplied):
+        for part, result in zip(parts, results, strict=True):
+            if part.command.kind is not Kind.READ and not isinstance(result, NotApplied):
+                raise OutcomeUnknown(f"a part of the pipeline may have run: {error}") from error
+    raise error
 
 
 def as_transaction(parts: list[Operation[Any]]) -> Operation[list[Any]]:

@@ -13,7 +13,7 @@ from datetime import timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
 
-from balsadb.client.batch import Batch, as_transaction
+from balsadb.client.batch import Batch, as_transaction, checked, in_rounds, read_all
 from balsadb.client.commands import Commands
 from balsadb.client.commands.changes import Changes
 from balsadb.client.core.call import Call
@@ -180,7 +180,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
     def pipeline(self) -> Batch[list[Any]]:
         """Return a batch whose operations are sent together but are not atomic.
 
-        They run in order unless one has to be retried, in which case it may run after later ones.
+        They run in order, also when they are retried. In a spread database, that holds for each shard.
         """
         return Batch(self._run_all, atomic=False)
 
@@ -305,16 +305,25 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
         if self._is_closed:
             raise NotApplied("this Clerk is closed")
 
-    def _run_all(self, parts: list[Operation[Any]]) -> list[Any]:
-        return [
-            self._read(part, call.reply)
-            if call.error is None or (part.reply_optional and isinstance(call.error, ReplyLost))
-            else call.error
-            for part, call in zip(parts, self._call(parts, self._patience), strict=True)
-        ]
+    def _run_all(self, parts: list[Operation[Any]], raises: bool) -> list[Any]:
+        deadline = time.monotonic() + self._patience
+        answers: list[Any] = []
+        for some in in_rounds(parts):
+            try:
+                answers += [
+                    call.error or call.reply for call in self._call(some, deadline - time.monotonic())
+                ]
+            except NotApplied as error:
+                if not answers:
+                    raise
+                answers += [error] * (len(parts) - len(answers))
+                break
+        results = read_all(parts, answers, self._read)
+        return checked(parts, results) if raises else results
 
-    def _run_transaction(self, parts: list[Operation[Any]]) -> list[Any]:
-        return self._run(as_transaction(parts)) if parts else []
+    def _run_transaction(self, parts: list[Operation[Any]], raises: bool) -> list[Any]:
+        results = self._run(as_transaction(parts)) if parts else []
+        return checked(parts, results) if raises else results
 
     def _call(self, parts: list[Operation[Any]], seconds: float) -> list[Call]:
         """Run operations, and return their finished calls."""

@@ -117,14 +117,14 @@ class Target:
     def run(self, database: int, commands: Iterable[Command]) -> list[Any]:
         """Run commands in pipelines and return the replies; error replies are returned as CommandError.
 
-        The commands must not depend on their order: a retried command may run after later ones.
+        The commands must not depend on their order: in a spread database, each shard runs its own.
         """
         replies: list[Any] = []
         for batch in batches(commands, size_of, BATCH_BYTES, BATCH_COMMANDS):
             pipeline = self.clerk(database).pipeline()
             for command in batch:
                 pipeline.execute(*command)
-            replies += pipeline.run()
+            replies += pipeline.run(raise_on_error=False)
             for reply in replies[-len(batch) :]:
                 if isinstance(reply, BalsaError) and not is_refusal(reply):
                     raise reply
@@ -176,12 +176,9 @@ class Target:
             transaction = clerk.transaction()
             for command in commands:
                 transaction.execute(*command)
-            replies = transaction.run()
+            transaction.run()
         except UsageError as error:  # an element is too long for a command
             raise CommandError(str(error)) from None
-        for reply in replies:
-            if isinstance(reply, BalsaError):
-                raise reply
 
     def close(self) -> None:
         """Close all connections, which interrupts calls that are blocked in other threads."""
