@@ -10,10 +10,10 @@ call of the first program, and before a call of the second program. To catch wri
 are frozen 0.2 s before the fault. A busy worker finishes a task at those two moments instead. Tasks count
 their runs in files.
 
-An outage of 1.5 s is shorter than every client's timeout, and one of 45 s is longer than all but that of Celery
-over `balsadb://`. Behind the proxy, Celery and the clients for Node.js have none.
-One of 100 s outlasts every timeout and a session. The time to restore and restart the nodes comes on
-top, and can exceed a timeout on a small machine.
+An outage of 1.5 s is shorter than every client's timeout, and one of 45 s is longer than all but that of
+Celery over `balsadb://`. One of 100 s also outlasts that timeout and a session. Behind the proxy, Celery and
+the clients for Node.js have no timeout. The time to restore and restart the nodes comes on top, and can
+exceed a timeout on a small machine.
 
 A call may take 3 s more than its timeouts, and 1 s between two attempts. If all nodes restart, redis-py
 without resend may also wait once for the set-up of its connection. CI runs the main rows with timeouts of 3 s

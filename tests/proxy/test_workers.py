@@ -108,21 +108,44 @@ def test_a_worker_is_told_of_an_unknown_outcome_like_any_client(proxy, is_worker
 
 
 @pytest.mark.parametrize(
-    ("commands", "is_held"),
+    ("commands", "reply"),
     [
-        (["SADD _kombu.binding.q new"], True),
-        (["MULTI", "SADD _kombu.binding.q new", "SADD _kombu.binding.r new", "EXEC"], True),
-        (["MULTI", "SADD _kombu.binding.q new", "SET a 1", "EXEC"], False),
-        (["SADD tags new"], False),
+        (["SADD _kombu.binding.q old"], b":0\r\n"),
+        (["MULTI", "SADD _kombu.binding.q old", "EXEC"], b"+OK\r\n+QUEUED\r\n*1\r\n:0\r\n"),
+        (["MULTI", "SADD _kombu.binding.q old", "SET a 1", "EXEC"], FULL),
+        (["SADD tags new"], FULL),
     ],
 )
-def test_the_declaration_of_a_queue_waits_for_room(proxy, commands, is_held):
-    program = proxy.connect()
+def test_an_existing_queue_can_be_declared_on_full_disks(proxy, commands, reply):
+    proxy.node.data[b"_kombu.binding.q"] = b"old"
     proxy.node.refusal = FULL
-    assert program.ask(*commands).endswith(FULL) != is_held
-    proxy.node.refusal = b""
-    assert program.read(5).endswith(b":1\r\n") == is_held
+    program = proxy.connect()
+    assert program.ask(*commands).endswith(reply)
     assert not waits(proxy, program)
+
+
+@pytest.mark.parametrize(
+    ("commands", "replies"),
+    [
+        (["SADD _kombu.binding.r new"], b":1\r\n"),
+        (
+            ["MULTI", "SADD _kombu.binding.q old", "SADD _kombu.binding.r new", "EXEC"],
+            b"+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n:1\r\n",
+        ),
+    ],
+)
+@pytest.mark.parametrize("leaves", [False, True])
+def test_the_declaration_of_a_new_queue_waits_for_room(proxy, commands, replies, leaves):
+    proxy.node.data[b"_kombu.binding.q"] = b"old"
+    proxy.node.refusal = FULL
+    program = proxy.connect()
+    assert not program.ask(*commands, seconds=2 * TIMEOUT)
+    if leaves:
+        program.client.end()
+        proxy.run(1)
+        assert program.client.is_closed
+    proxy.node.refusal = b""
+    assert (program.read(5) == replies) == (b"_kombu.binding.r" in proxy.node.data) == (not leaves)
 
 
 @pytest.mark.parametrize(

@@ -124,7 +124,7 @@ class ProxyClient:
         self._parsed_bytes = (self._parsed_bytes if queued else 0) + (before + len(data) if commands else 0)
         for argv in commands:
             if argv[0] in _SIGNS and not self.policy.is_worker and is_of_worker(argv):
-                self.policy.is_worker = True
+                self.policy.become_worker()
         self.connection.enqueue(commands)
         if parser.error is not None or parser.hostile:
             self._drop_input()

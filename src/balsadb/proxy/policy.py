@@ -23,11 +23,12 @@ from balsadb.client.failover.state import SUBSCRIBING, ConnectionState, Identity
 from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.errors import NotApplied, OutcomeUnknown, SessionExpired
 from balsadb.proxy.clients import Clients
+from balsadb.proxy.declarations import check_declaration
 from balsadb.proxy.resends import RESENT, SET_UP, Departure, NewConnection
 from balsadb.proxy.role import TELL_ROLE, as_primary
 from balsadb.proxy.states import DISMISSED, GONE, OPEN, Event, State, following
 from balsadb.proxy.upstreams import LONG_SESSION_SECONDS
-from balsadb.proxy.workers import is_declaration, is_rq_record
+from balsadb.proxy.workers import is_rq_record
 
 LINGER_SECONDS: Final = 3.0
 """How long a command is sent after its client may have gone. A node tries for about as long."""
@@ -63,7 +64,6 @@ class ClientPolicy(Policy):
         self.shows_moves = False
         self.state: State = OPEN
         self.is_worker = clients.for_workers
-        """If set, its writes wait for room on full disks."""
         self.answered_at = 0.0
         """When one of its commands last finished; 0 if none has."""
         self.restores = clients.upstreams.cluster.replacements
@@ -92,6 +92,10 @@ class ClientPolicy(Policy):
             self.timeout = min(self.timeout, DEPARTED_SECONDS)
             self.stop_sharing()
         return self.state is not former
+
+    def become_worker(self) -> None:
+        """Let further writes wait for room on full disks."""
+        self.is_worker = True
 
     def lengthen_sessions(self) -> None:
         """Send further writes in a session that outlasts a long outage."""
@@ -196,7 +200,7 @@ class ClientPolicy(Policy):
     def repeat_seconds(self, call: Call) -> float:
         """A worker's write waits for room on the disks. RQ's records are stored again after a restore."""
         if has_met_full_disks(call):
-            return self.timeout if self.is_worker or is_declaration(call.command) else 0.0
+            return self.timeout if self.is_worker else 0.0
         # Once the session has expired, the first attempt can't run after the second.
         return self.timeout if isinstance(call.error, SessionExpired) and is_rq_record(call.command) else 0.0
 

@@ -36,10 +36,11 @@ def is_of_worker(argv: list[bytes]) -> bool:
     return False
 
 
-def is_declaration(command: Command) -> bool:
-    """Tell whether a write only declares queues of Celery, as a task does before it sends its successor."""
+def declared_bindings(command: Command) -> list[list[bytes]]:
+    """Return the keys and members with which a write declares a queue of Celery, if it does nothing else."""
     commands = _small(command)[1:-1] if command.is_transaction else _small(command)
-    return bool(commands) and all(argv[0] == b"SADD" and b"_kombu." in argv[1] for argv in commands)
+    declares = all(len(argv) == 3 and argv[0] == b"SADD" and b"_kombu." in argv[1] for argv in commands)
+    return [argv[1:] for argv in commands] if declares else []
 
 
 def is_rq_record(command: Command) -> bool:
