@@ -41,7 +41,9 @@ def balsadb_cluster():
 def test_a_setting(balsadb_cluster, turn):
     client = redis.Redis.from_url("redis://" + balsadb_cluster.servers[0], password="a long enough password")
     assert client.config_get("hz") == {"hz": "10"}
+    assert client.set("key", turn)
     client.config_set("hz", 20)
+    client.client_pause(1_000_000)
 
 @pytest.fixture(scope="module")
 def outage(balsadb_cluster):

@@ -96,7 +96,7 @@ def test_settings_users_scripts_and_logs(servers):
     at(first, "CONFIG", "SET", "maxmemory", 1)
 
 
-def test_connections_and_a_pause(servers, balsadb_url):
+def test_connections(servers, balsadb_url):
     assert at(servers[1], "GET", "shop:k", login=("shop", "secret")) is None
     opened(servers[0], "SUBSCRIBE", "left")
     opened(servers[1], "MONITOR")
@@ -104,8 +104,6 @@ def test_connections_and_a_pause(servers, balsadb_url):
     wait_until(
         lambda: any(parse_info(at(one, "INFO", "clients"))["blocked_clients"] == "1" for one in servers)
     )
-    for server in servers:
-        at(server, "CLIENT", "PAUSE", 1_000_000)
 
 
 def test_only_the_shared_subscriber_is_left(servers):

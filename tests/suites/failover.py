@@ -29,6 +29,8 @@ FILES = [
     "tests/test_multiprocessing.py",
 ]
 KNOWN = {
+    "::test_client_pause": "a cluster of several nodes refuses it",
+    "::test_client_pause_all": "a cluster of several nodes refuses it",
     "::test_memoryviews_are_not_packed": "it inspects the packed command",
     "::test_subscriber_mode_rejects_regular_command_after_ssubscribe": "it needs a Redis Cluster",
     "::test_connection_error_raised_when_connection_dies": "a subscriber moves instead of raising",

@@ -37,7 +37,7 @@ CLIENT: Final = (
         "PAUSE",
         -3,
         _ADMIN,
-        "Suspend all commands, or only writes, of this node's clients for a given time",
+        "Suspend all commands, or only writes, for a given time; only on a single node",
         _OTHERS,
         level=UNSHARED,
     ),

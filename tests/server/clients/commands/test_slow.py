@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from msgspec import structs
 
+from balsadb.raft.types import Configuration
 from balsadb.server.clients.commands import ClientState
 from balsadb.server.clients.services.slow_log import ENTRIES_LIMIT
 
@@ -171,6 +173,16 @@ def test_clients_are_closed_by_what_they_are(ask, node, client):
 )
 def test_refusals_are_those_of_redis(ask, words, refusal):
     assert ask("CLIENT", *words.split()) == f"-ERR {refusal}"
+
+
+@pytest.mark.parametrize("mode", ["WRITE", "ALL"])
+@pytest.mark.parametrize(
+    "members", [Configuration(voters=(1, 2, 3)), Configuration(voters=(1,), learners=(2,))]
+)
+def test_a_pause_is_refused_where_other_nodes_would_take_writes(ask, node, members, mode):
+    node.now = structs.replace(node.now, configuration=members)
+    assert ask("CLIENT", "PAUSE", "1000", mode).startswith("-ERR CLIENT PAUSE needs a single node")
+    assert not node.registry.pause.active
 
 
 def test_idle_clients_can_be_closed_from_now_on(ask, node):

@@ -30,6 +30,9 @@ _BAD_NUMBER: Final = ErrorReply(b"ERR client-id should be greater than 0")
 _BAD_AGE: Final = ErrorReply(b"ERR maxage is not an integer or out of range")
 _NO_AGE: Final = ErrorReply(b"ERR maxage should be greater than 0")
 _BAD_MODE: Final = ErrorReply(b"ERR CLIENT PAUSE mode must be WRITE or ALL")
+_NOT_ALONE: Final = ErrorReply(
+    b"ERR CLIENT PAUSE needs a single node, since other nodes would still take writes"
+)
 _BAD_ID: Final = ErrorReply(b"ERR Invalid client ID")
 
 
@@ -213,9 +216,12 @@ def _pause(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if len(argv) > 4 or mode not in (b"ALL", b"WRITE"):
         return _BAD_MODE
     try:
-        view.registry.pause.begin(take_timeout_ms(argv[2]), mode == b"WRITE")
+        milliseconds = take_timeout_ms(argv[2])
     except CommandFailed as refused:
         return refused.refusal
+    if len(view.status().configuration.everyone()) > 1:
+        return _NOT_ALONE
+    view.registry.pause.begin(milliseconds, mode == b"WRITE")
     return OK
 
 
