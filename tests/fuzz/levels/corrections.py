@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import product
 from typing import NamedTuple
 
-from balsadb.kv.protocol.features import LENIENT, NEWEST, SOUND, TRANSPARENT
+from balsadb.kv.protocol.features import LENIENT, LEVEL_8, NEWEST, SOUND, TRANSPARENT
 
 
 class Correction(NamedTuple):
@@ -38,6 +38,8 @@ CORRECTIONS = (
         Correction(SOUND, words, "a script's second draw no longer repeats its first")
         for words in product(_SCRIPTS, _DRAWS)
     ),
+    Correction(LEVEL_8, (b"OBJECT", b"IDLETIME"), "it fails instead of returning a false 0"),
+    Correction(LEVEL_8, (b"OBJECT", b"FREQ"), "it fails instead of returning a false 0"),
 )
 
 

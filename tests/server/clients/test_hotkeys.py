@@ -18,7 +18,9 @@ def test_uses_are_counted_by_database_from_the_setting_on(tmp_path):
             asked = "OBJECT FREQ a", "INCR a", "MGET a b", "TYPE a", "OBJECT FREQ a", "OBJECT FREQ b"
             replies = await client(*asked)
             assert [replies[0], *replies[-2:]] == [0, 2, None]
-            assert (await client("MULTI", "SET a 2", "OBJECT FREQ a", "EXEC"))[-1][1] == 0
+            assert (await client("MULTI", "SET a 2", "OBJECT FREQ a", "EXEC"))[-1][1].startswith(
+                b"-ERR An LFU"
+            )
             assert (await client("SELECT 1", "SET a 1", "OBJECT FREQ a"))[-1] == 1
             assert (await client("CONFIG SET maxmemory-policy allkeys-lfu", "OBJECT FREQ a"))[-1] == 0
             assert b"errorstat_ERR" not in await client("INFO errorstats")

@@ -115,7 +115,7 @@ def test_hot_keys_are_refused_with_a_sentence_and_not_in_the_log(tmp_path):
             assert refusal.startswith(b"-ERR An LFU maxmemory policy is not selected")
             assert await client("OBJECT ENCODING a") == b"int"
             replies = await client("MULTI", "SET a 2", "OBJECT FREQ a", "MEMORY HELP", "EXEC")
-            assert replies[-1][1] == 0  # as members of other versions have it
+            assert replies[-1][1] == refusal
             assert not any(b"STATS" in line for line in replies[-1][2])
 
     asyncio.run(run())

@@ -123,8 +123,8 @@ def _check_watched(space: Keyspace, watched: list[bytes], commands: list[list[by
 def _without_uses(handler: Handler) -> Handler:
     """Make OBJECT FREQ return the error that `redis-cli --hotkeys` expects when accesses are not counted.
 
-    This applies only to reads outside the log. A logged OBJECT FREQ returns 0, as in older versions, because
-    a session may store the reply, and all replicas must store the same.
+    This is for reads outside the log, below feature level 8. There a logged OBJECT FREQ returns 0, as in
+    older versions, because a session may store the reply, and all replicas must store the same.
     """
 
     def run(space: Keyspace, argv: list[bytes]) -> Reply:

@@ -13,7 +13,7 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.value_copies import copy_key
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import unknown_subcommand, wrong_arity
+from balsadb.kv.protocol.errors import USES_NOT_COUNTED, unknown_subcommand, wrong_arity
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
@@ -62,9 +62,15 @@ OBJECT: Final = (
         "FREQ", 3, "readonly", "Return how often this node saw a key used", "keyspace read slow", syntax="key"
     ),
     sub("HELP", 2, "loading stale", "Print the subcommands", "keyspace slow"),
-    sub("IDLETIME", 3, "readonly", "Return 0: times of use are not kept", "keyspace read slow", syntax="key"),
+    sub(
+        "IDLETIME", 3, "readonly", "Fail, since times of use are not kept", "keyspace read slow", syntax="key"
+    ),
     sub("REFCOUNT", 3, "readonly", "Return 1", "keyspace read slow", syntax="key"),
 )
+_NOT_KEPT: Final = {
+    b"FREQ": USES_NOT_COUNTED,  # a node that counts accesses replaces this reply
+    b"IDLETIME": ErrorReply(b"ERR idle time not tracked: a key's time of last use is not kept"),
+}
 _SMALL_ITEMS: Final = 128
 _SMALL_BYTES: Final = 44
 
@@ -84,6 +90,8 @@ def object_(space: Keyspace, argv: list[bytes]) -> Reply:
     record = shallow_record(space, argv[2], is_use=False)
     if record is None:
         return None
+    if name in _NOT_KEPT and space.features.unknown_uses:
+        return _NOT_KEPT[name]
     if name != b"ENCODING":
         return int(name == b"REFCOUNT")
     value = record[VALUE]

@@ -206,6 +206,8 @@ class Features:
         """Each random command of a logged script gets new numbers, instead of those of the first."""
         self.free_counts = level >= SOUND
         """The reply to PUBLISH is charged nothing, like the number that a session repeats after a restart."""
+        self.unknown_uses = level >= LEVEL_8
+        """OBJECT IDLETIME, and OBJECT FREQ in the log, fail instead of returning 0."""
 
         self.traced_removals = level >= LEVEL_8
         """Removed keys leave a trace for WATCH (`kv.state.removals`). Before, all missing keys are alike."""
