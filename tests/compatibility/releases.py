@@ -34,6 +34,11 @@ def sources(version: str, target: Path, *also: str) -> Path:
     return target / "src"
 
 
+def python_of(release: Path) -> list[str]:
+    """Return the command of a Python that imports a release."""
+    return ["env", f"PYTHONPATH={release}", sys.executable, "-P"]
+
+
 def serve_of(release: Path) -> list[str]:
     """Return the command that runs a node of a release."""
     start = "runpy.run_module('balsadb.cli.serve', run_name='__main__')"

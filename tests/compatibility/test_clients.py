@@ -16,7 +16,7 @@ from balsadb import BlockingClerk, ClerkOptions
 from balsadb.kv.protocol.errors import SESSION_EXPIRED
 from balsadb.redis import Redis
 from balsadb.testing import LocalCluster
-from compatibility.releases import LAST, serve_of, sources
+from compatibility.releases import LAST, python_of, serve_of, sources
 from local_proxy import local_proxy
 from proxy.test_isolation import COUNTING, blocked
 from proxy.test_replies import CONVERSATIONS, converse
@@ -115,6 +115,22 @@ def test_the_clients_of_the_release_work_with_todays_node(version, tmp_path):
     clients = sources(version, tmp_path)
     with LocalCluster(1) as cluster:
         run_the_program(clients, cluster.servers[0])
+
+
+@pytest.mark.extra
+def test_the_proxy_of_the_last_release_works_with_todays_node(tmp_path):
+    python = python_of(sources(LAST, tmp_path))
+    assert subprocess.check_output([*python, "-m", "balsadb", "--version"], text=True).split()[1] == LAST
+    with LocalCluster(1) as cluster, local_proxy(cluster.servers, python=python) as proxy:
+        port = int(cluster.servers[0].rpartition(":")[2])
+        for name, text in CONVERSATIONS.items():
+            commands = text.split(";")
+            assert converse(proxy.port, commands, False) == converse(port, commands, False), name
+        with Wire(proxy.port) as proxied, Wire(port) as direct:
+            for key, reply in ("k", b"*-1\r\n"), ("other", b"*1\r\n+OK\r\n"):
+                proxied.ask("WATCH k")
+                direct.ask_all(f"SET {key} v", f"DEL {key}")
+                assert proxied.ask_all("MULTI", "SET done yes", "EXEC")[-1] == reply
 
 
 @pytest.mark.extra

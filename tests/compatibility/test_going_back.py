@@ -16,13 +16,14 @@ from balsadb import BlockingClerk
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.storage.backup.file import verify_backup
 from balsadb.testing import LocalCluster
-from compatibility.releases import LAST, serve_of, sources
+from compatibility.releases import LAST, python_of, serve_of, sources
 from compatibility.test_upgrade import ask
 from compatibility.test_upgrade_to_shards import appended, appending
 from e2e.splits import all_data, fill, split
 from e2e.test_ancestors import lineage
 from e2e.test_backup import balsadb, succeed
 from kit.waiting import wait_until
+from local_proxy import local_proxy
 
 LEVELS = {"0.5.0": 5, "0.6.0": 6, "0.7.0": 7}
 """The feature level of each release that a cluster can go back to."""
@@ -89,14 +90,16 @@ def logged(cluster, text, times=1):
     [pytest.param(one, marks=pytest.mark.promise if one == LAST else pytest.mark.long) for one in LEVELS],
 )
 def test_a_cluster_goes_back_whole_until_its_upgrade_is_finished(version, release, tmp_path):
-    counts = {(database, b"appended"): 0 for database in range(2)}
+    """All the while, today's Clerk and the release's proxy write."""
+    counts = {(database, key): 0 for database in range(2) for key in (b"appended", b"proxied")}
     with ExitStack() as stack:
         older = stack.enter_context(LocalCluster(directory=tmp_path / "data", command=serve_of(release)))
         newer = twin(stack, older)
         servers = "--servers", ",".join(older.servers)
         fill(older.servers, 0, 1)
         before = all_data(older)
-        with appending(older.servers, counts) as let_write:
+        proxy = stack.enter_context(local_proxy(older.servers, python=python_of(release)))
+        with appending(older.servers, counts, proxy.port) as let_write:
             exchange(older, newer, let_write)
             logged(newer, "the upgrade is not finished")
             checkpoint(newer)

@@ -37,6 +37,7 @@ def draw(generator: CommandGenerator, rng: random.Random) -> list[list[bytes]]:
     [
         pytest.param(LAST, 60, marks=[pytest.mark.oracle, pytest.mark.extra]),
         pytest.param(LAST, 1_500, marks=pytest.mark.long),
+        pytest.param("0.6.0", 1_500, marks=pytest.mark.long),
         pytest.param("0.5.0", 1_500, marks=pytest.mark.long),
         pytest.param(LAST_WITHOUT_FINISH, 60, marks=pytest.mark.extra),
         pytest.param(LAST_WITHOUT_FINISH, 1_500, marks=pytest.mark.long),

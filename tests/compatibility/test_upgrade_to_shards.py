@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 
 import pytest
+import redis
 
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
@@ -23,14 +24,24 @@ APPENDS = 20
 
 
 @contextmanager
-def appending(servers: list[str], counts: dict[tuple[int, bytes], int]) -> Iterator[Callable[[], None]]:
-    """Run a client for each database and key, and count its appends. Yields what waits for more of them."""
+def appending(
+    servers: list[str], counts: dict[tuple[int, bytes], int], proxy_port: int = 0
+) -> Iterator[Callable[[], None]]:
+    """Run a client for each database and key, and count its appends. Yields what waits for more of them.
+
+    The key `proxied` is written through the proxy.
+    """
     stop = threading.Event()
 
+    def connect(database: int, key: bytes) -> BlockingClerk | redis.Redis:
+        if key == b"proxied":
+            return redis.Redis("127.0.0.1", proxy_port, database, socket_timeout=None)
+        return BlockingClerk(servers, db=database, timeout=60)
+
     def append(database: int, key: bytes) -> None:
-        with BlockingClerk(servers, db=database, timeout=60) as clerk:
+        with connect(database, key) as client:
             while not stop.wait(0.01):
-                clerk.append(key, f"{counts[database, key]},")
+                client.append(key, f"{counts[database, key]},")
                 counts[database, key] += 1
 
     def let_write() -> None:

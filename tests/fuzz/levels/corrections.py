@@ -34,6 +34,7 @@ CORRECTIONS = (
     Correction(
         LENIENT, (b"FT.INFO",), "it has more fields; kv/search/test_libraries.py compares the old ones"
     ),
+    Correction(LEVEL_8, (b"RAFT.VERSIONS",), "a version tells of removals, flushes and swaps"),
     *(
         Correction(SOUND, words, "a script's second draw no longer repeats its first")
         for words in product(_SCRIPTS, _DRAWS)
