@@ -211,12 +211,9 @@ class ClientPolicy(Policy):
     def answer(self, finished: Pending, replies: list[bytes]) -> list[bytes]:
         """Return what the client gets for a call."""
         call = finished.call
-        if (
-            replies
-            and call.error is None
-            and not call.command.is_transaction
-            and call.command.name in TELL_ROLE
-        ):
+        if call.error is not None:
+            return check_declaration(self.pipeline, finished, replies, self.become_worker)
+        if replies and not call.command.is_transaction and call.command.name in TELL_ROLE:
             return [as_primary(call.command.name, call.reply)]
         return replies
 
