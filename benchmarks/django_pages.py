@@ -19,6 +19,7 @@ STOCK = "Django's Redis backend"
 ROWS = {
     STOCK: "stock",
     "`balsadb.django.Cache`": "backend",
+    "with `read_leases=True`": "leases",
     "with the local cache, 80 % hits": "changing",
     "with the local cache, all hits": "local",
 }
@@ -90,7 +91,7 @@ def show_pages(corner: str, runs: Runs) -> str:
 
 def show_headline(runs: Runs) -> str:
     """Return the README's table."""
-    rows = [row for row, setup in ROWS.items() if setup in ("backend", "local")]
+    rows = [row for row, setup in ROWS.items() if setup in ("backend", "leases", "local")]
     shown = {
         (row, build): runs[row, build] for row in rows for build in (PLAIN, COMPILED) if (row, build) in runs
     }

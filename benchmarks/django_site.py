@@ -34,6 +34,7 @@ SETUPS: dict[str, dict[str, Any]] = {
     "redis": {"BACKEND": STOCK},
     "stock": {"BACKEND": STOCK, "OPTIONS": {"pool_class": "balsadb.redis.ConnectionPool"}},
     "backend": {"BACKEND": "balsadb.django.Cache"},
+    "leases": {"BACKEND": "balsadb.django.Cache", "OPTIONS": {"read_leases": True}},
     "local": LOCAL,
     "changing": LOCAL,
 }

@@ -35,8 +35,4 @@ def make_cache():
     from balsadb.django import Cache, backend
 
     yield lambda location, **options: Cache(location, {"OPTIONS": options})
-    for _, client in backend._clients:
-        client.get_client().connection_pool.disconnect()
-        if client._local is not None:
-            client._local._close()
-    backend._clients.clear()
+    backend._forget_clients("CACHES")

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
+import inspect
 import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 import redis
 
 from balsadb.errors import UsageError
-from balsadb.redis import BlockingConnectionPool, Redis
+from balsadb.redis import BlockingConnectionPool, Connection, Redis
 from balsadb.testing import LocalCluster
+from kit.waiting import wait_until
 
 
 @pytest.mark.parametrize(
@@ -49,11 +53,15 @@ def test_wrong_settings_are_refused(make_cache, location, options, text):
 
 @pytest.mark.parametrize(
     ("query", "options", "asks"),
-    [("", {}, True), ("?read_leases=no", {}, False), ("", {"read_leases": False}, False)],
+    [("", {}, False), ("?read_leases=yes", {}, True), ("", {"read_leases": True}, True)],
 )
-def test_it_asks_for_read_leases_unless_told_not_to(make_cache, query, options, asks):
+def test_it_asks_for_read_leases_only_when_told_to(make_cache, query, options, asks):
     pool = make_cache(f"balsadb://db1/1{query}", **options)._cache.get_client().connection_pool
     assert pool.make_connection()._conversation.driver.core.options.read_leases is asks
+
+
+def test_a_location_of_one_host_needs_no_database(make_cache):
+    assert make_cache("balsadb://db1")._cache.get_client().connection_pool.connection_kwargs["db"] == 0
 
 
 def test_a_pool_of_redis_py_gets_failover(make_cache):
@@ -75,6 +83,62 @@ def test_equal_settings_share_a_client_until_a_test_overrides_them(make_cache):
     assert first is not client(socket_timeout=3)
     setting_changed.send(None, setting="CACHES", value={}, enter=True)
     assert first is not client()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pool", ["redis.ConnectionPool", "redis.BlockingConnectionPool"])
+def test_an_override_closes_the_connections_of_backends_that_django_never_frees(make_cache, pool):
+    from django.core.signals import setting_changed
+
+    from balsadb.django import requests
+
+    with LocalCluster(nodes=1) as cluster, Redis(cluster.servers[0]) as observer:
+        cache = make_cache(f"balsadb://{cluster.servers[0]}/1", local_cache="1mb", pool_class=pool)
+        cache.set("key", 1)
+        requests._begin()
+        cache.get("key")
+        requests._finish()
+
+        def count():
+            return sum(client["db"] == "1" for client in observer.client_list())
+
+        assert count() == 2
+        setting_changed.send(None, setting="CACHES", value={}, enter=True)
+        wait_until(lambda: not count(), 30, "the connections are closed")
+
+
+ARGUMENTS = {"value": 5, "default": 6, "keys": ["n", "m", "none"], "data": {"n": 1, "new": 2}, "timeout": 77}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("key", ["n", "none"])
+def test_every_async_method_sends_and_returns_what_its_twin_does(make_cache, url, key, monkeypatch):
+    from django.core.cache.backends.base import BaseCache
+
+    cache = make_cache(url)
+    sent = []
+    split = Connection._split
+    monkeypatch.setattr(Connection, "_split", lambda self, words: sent.append(words) or split(self, words))
+
+    def outcome(call):
+        cache.clear()
+        cache.set_many({"n": 1, "m": 2}, 1000)
+        sent.clear()
+        try:
+            result = call()
+        except ValueError as error:
+            result = str(error)
+        return result, list(sent)
+
+    names = [name for name, _ in inspect.getmembers(BaseCache, inspect.iscoroutinefunction)]
+    assert "aincr" in names
+    for name in names:
+        twin = getattr(cache, name.removeprefix("a"))
+        wanted = inspect.signature(twin).parameters
+        given = {one: value for one, value in {"key": key, **ARGUMENTS}.items() if one in wanted}
+        expected = outcome(partial(twin, **given))
+        assert expected[1] or name == "aclose"
+        assert outcome(partial(asyncio.run, getattr(cache, name)(**given))) == expected, name
 
 
 @pytest.mark.slow

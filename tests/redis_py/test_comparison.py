@@ -37,7 +37,7 @@ def test_the_manual_lists_what_has_no_effect_or_is_refused():
 def test_clients_and_pools():
     outcomes = [clients.compare(seed) for seed in range(800)]
     assert outcomes.count("same") > 500
-    assert "refused" in outcomes
+    assert {"refused", "piece"} <= set(outcomes)
 
 
 @pytest.mark.oracle

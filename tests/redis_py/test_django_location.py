@@ -7,7 +7,8 @@ import sys
 
 import pytest
 
-from balsadb.redis import Redis
+from balsadb.errors import UsageError
+from balsadb.redis import BlockingConnectionPool, ConnectionPool, Redis
 from installed import require_package
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
@@ -39,8 +40,32 @@ def test_a_url_that_is_split_is_refused_before_it_clears_database_0(package, is_
     location = f"{url}/1".split(",") if is_list else f"{url}/1"
     with Redis.from_url(url) as broker:
         broker.rpush("celery", "a task")
-        assert "UsageError: CACHES['default']: its URL is split" in use(package, location).stderr
+        assert "UsageError: a pool's URL with one host must name" in use(package, location).stderr
         assert broker.keys() == [b"celery"]
+
+
+@pytest.mark.parametrize("kind", [ConnectionPool, BlockingConnectionPool])
+@pytest.mark.parametrize(
+    "whole",
+    [
+        "balsadb://db1,db2/1",
+        "balsadbs://ada:secret@db1:7001-7003,db2?db=1",
+        "redis://db1;db2/1",
+        "balsadb://ada:12,34@db1/1",
+        "balsadb://db1?client_name=a,b&db=1",
+    ],
+)
+def test_no_pool_takes_the_first_piece_wherever_the_backend_is_built(kind, whole):
+    require_package("django")
+    from django.core.cache.backends.redis import RedisCache
+
+    with pytest.raises(UsageError, match="must name its database"):
+        RedisCache(whole, {"OPTIONS": {"pool_class": kind}})._cache.get_client(write=True)
+
+
+@pytest.mark.parametrize("url", ["balsadb://db1/0", "balsadb://db1?db=0", "balsadb://db1,db2"])
+def test_a_url_that_is_no_piece_is_taken(url):
+    assert ConnectionPool.from_url(url).connection_kwargs["db"] == 0
 
 
 @pytest.mark.parametrize("package", BACKENDS)

@@ -67,7 +67,7 @@ def test_a_copy_of_the_settings_means_one_server_to_redis_py_and_all_to_us(clien
 
 
 def test_tls(monkeypatch):
-    pool = ConnectionPool.from_url("balsadbs://db1?ssl_ca_certs=ca.pem")
+    pool = ConnectionPool.from_url("balsadbs://db1/0?ssl_ca_certs=ca.pem")
     connection = pool.make_connection()
     assert isinstance(connection, SSLConnection)
     assert (connection.ca_certs, connection.check_hostname) == ("ca.pem", True)

@@ -2,18 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from functools import cached_property
 from typing import Any
 
+from asgiref.sync import sync_to_async
 from django.core.cache.backends.redis import RedisCache
 from django.core.signals import setting_changed
 
 from balsadb.django.client import CacheClient
 from balsadb.django.options import read_location
+from balsadb.django.session_keys import SessionKey, is_of_session
 
 _clients: list[tuple[object, CacheClient]] = []
 """This process's clients, each with the settings that it was made from, which may not be hashable."""
+
+
+def _twin_of(name: str) -> Callable[..., Coroutine[Any, Any, Any]]:
+    """Return an async method that runs the method `name` in the request's thread."""
+
+    async def twin(self: Cache, *given: Any, **named: Any) -> Any:
+        return await sync_to_async(getattr(self, name), thread_sensitive=True)(*given, **named)
+
+    return twin
 
 
 class Cache(RedisCache):
@@ -26,6 +37,19 @@ class Cache(RedisCache):
     def __init__(self, server: str | Sequence[str], params: dict[str, Any]) -> None:
         super().__init__([server] if isinstance(server, str) else list(server), params)
         self._class = CacheClient
+        self._has_local = bool(self._options.get("local_cache"))
+
+    # Before 6.1, Django builds these from `aget`, `aset` and `adelete`, so they are not atomic.
+    aincr = _twin_of("incr")
+    ahas_key = _twin_of("has_key")
+    aget_many = _twin_of("get_many")
+    aset_many = _twin_of("set_many")
+    adelete_many = _twin_of("delete_many")
+
+    def make_and_validate_key(self, key: Any, version: int | None = None) -> str:
+        """Return a key's name in the database. That of a session is marked, whatever KEY_FUNCTION does."""
+        name: str = super().make_and_validate_key(key, version)
+        return SessionKey(name) if self._has_local and is_of_session(key) else name
 
     @cached_property
     def _cache(self) -> CacheClient:
@@ -38,9 +62,9 @@ class Cache(RedisCache):
 
 
 def _forget_clients(setting: str, **_: Any) -> None:
-    """Let go of the connections when a test overrides the caches."""
-    if setting == "CACHES":
-        _clients.clear()
+    """Close the connections when a test overrides the caches. Django may never free the old backends."""
+    while setting == "CACHES" and _clients:
+        _clients.pop()[1].disconnect()
 
 
 setting_changed.connect(_forget_clients)

@@ -13,6 +13,7 @@ from balsadb.django.entries import drop_everywhere
 from balsadb.django.local import LocalCache
 from balsadb.django.options import choose_pool, read_size
 from balsadb.django.requests import request_began_at
+from balsadb.django.session_keys import SessionKey
 from balsadb.redis import ConnectionPool, Redis
 
 UNLIMITED: Final = 2**31
@@ -32,8 +33,7 @@ class CacheClient(RedisCacheClient):
 
     def _open(self) -> None:
         """Make all that a fork can't share. Even a pool's lock may be held by a thread of the parent."""
-        pool = self._pool_class.from_url(self._servers[0], **self._pool_options)
-        pool.connection_kwargs.setdefault("read_leases", True)
+        pool = self._pool_class._from_whole_url(self._servers[0], **self._pool_options)
         self._pools = {0: pool}
         self._redis = Redis(connection_pool=pool)
         self._encode = pool.get_encoder().encode
@@ -46,12 +46,22 @@ class CacheClient(RedisCacheClient):
             self._open()
         return self._redis
 
+    def disconnect(self) -> None:
+        """Close the connections. A later call opens another."""
+        pool = self.get_client().connection_pool
+        if isinstance(pool, ConnectionPool):
+            pool.disconnect(inuse_connections=False)
+        else:
+            pool.disconnect()
+        if self._local is not None:
+            self._local.disconnect()
+
     # ------------------------------------------------------------------ reads
 
     def get(self, key: str, default: Any) -> Any:
         """Return a key's value."""
         client = self.get_client(key)
-        if self._local is None or (began_at := request_began_at()) is None:
+        if self._local is None or isinstance(key, SessionKey) or (began_at := request_began_at()) is None:
             value = client.get(key)
         else:
             name = self._encode(key)
@@ -65,7 +75,8 @@ class CacheClient(RedisCacheClient):
         if self._local is None or (began_at := request_began_at()) is None:
             return super().get_many(keys)
         names = {self._encode(key): key for key in keys}
-        found: dict[bytes, Any] = self._local.read(list(names), began_at)
+        local = [name for name, key in names.items() if not isinstance(key, SessionKey)]
+        found: dict[bytes, Any] = self._local.read(local, began_at)
         if missing := [name for name in names if name not in found]:
             found.update(zip(missing, client.mget(missing), strict=True))
         loads = self._serializer.loads

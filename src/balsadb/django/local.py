@@ -64,6 +64,11 @@ class LocalCache:
                 self._close()
                 raise
 
+    def disconnect(self) -> None:
+        """Close the connection, and forget all entries."""
+        with self._asking:
+            self._close()
+
     def _complete(self, keys: list[bytes], since: float) -> dict[bytes, bytes | None]:
         if self._checked_at <= since and self.entries.find(keys, monotonic()):
             self._check(since)

@@ -6,14 +6,17 @@ import contextlib
 import os
 import socket
 from collections.abc import Coroutine
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Self, TypeVar
+from urllib.parse import parse_qs
 
 import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+from balsadb.client.config.servers import read_url
 from balsadb.client.core.call import Address
 from balsadb.client.core.session import LONG_TIMEOUT
+from balsadb.errors import UsageError
 from balsadb.redis import rq_worker
 from balsadb.redis.adapter import FailOver, Packed
 from balsadb.redis.carrier import NOT_READY, READ_BYTES, BlockingCarrier, poll
@@ -22,6 +25,7 @@ from balsadb.redis.finalizers import call_within
 from balsadb.redis.interruptions import pass_on_interruption
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Pool
+from balsadb.redis.settings import split_query
 
 T = TypeVar("T")
 
@@ -210,6 +214,23 @@ class UnixConnection(Blocking, redis.UnixDomainSocketConnection):
 
 
 class _Lending(Pool):
+    @classmethod
+    def from_url(cls, url: str, **settings: Any) -> Self:
+        """Return a pool for `balsadb://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE`; with TLS `balsadbs://`.
+
+        With one host, the URL or `db` must name the database. Django's cache backends split
+        `balsadb://db1,db2/1` at the comma, and the first piece would otherwise mean database 0.
+        """
+        start, query = split_query(url)
+        said = read_url(start, "the URL")
+        has_database = said.database is not None or "db" in parse_qs(query) or settings.get("db") is not None
+        if said.hosts and "," not in said.hosts and not has_database:
+            raise UsageError(
+                "a pool's URL with one host must name its database, such as /0. If this is Django's "
+                "LOCATION, which is split at its commas, put the whole URL in a list"
+            )
+        return super().from_url(url, **settings)
+
     def release(self, connection: Any) -> Any:
         """Take a connection back, whose call may have been interrupted between its command and its reply."""
         if isinstance(connection, Blocking):

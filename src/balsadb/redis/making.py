@@ -7,7 +7,6 @@ from typing import Any, ClassVar, Self
 
 from balsadb.errors import UsageError
 from balsadb.redis.adapter import FailOver
-from balsadb.redis.django_location import refuse_piece
 from balsadb.redis.kinds import Kinds, warn_without_failover
 from balsadb.redis.settings import Host, find_settings, one_of
 
@@ -53,7 +52,10 @@ class Pool(Base):
     @classmethod
     def from_url(cls, url: str, **settings: Any) -> Self:
         """Return a pool for `balsadb://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE`; with TLS `balsadbs://`."""
-        refuse_piece(url)
+        return cls._from_whole_url(url, **settings)
+
+    @classmethod
+    def _from_whole_url(cls, url: str, **settings: Any) -> Self:
         return cls(**cls.kinds.settle(url, settings))
 
 
@@ -129,7 +131,7 @@ class Client(Base):
     def from_url(cls, url: str, single_connection_client: bool = False, **settings: Any) -> Self:
         """Return a client for `balsadb://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE`; with TLS `balsadbs://`."""
         closes_pool = settings.pop("auto_close_connection_pool", None) is not False
-        pool = cls.pool.from_url(url, **settings)
+        pool = cls.pool._from_whole_url(url, **settings)
         client = cls(connection_pool=pool, single_connection_client=single_connection_client)
         client.auto_close_connection_pool = closes_pool
         return client

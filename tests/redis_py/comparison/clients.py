@@ -80,6 +80,15 @@ class Case:
         made = kind(**arguments) if self.url is None else kind.from_url(self.url.text(scheme), **arguments)
         return made.connection_pool if self.kind == "Redis" else made
 
+    @property
+    def may_be_a_piece(self) -> bool:
+        """Tell whether a pool that Django can use gets a URL with one host, and no database."""
+        url = self.url
+        if url is None or self.is_foreign or self.kind == "Redis" or self.ours is not balsadb.redis:
+            return False
+        databases = url.database, dict(url.options).get("db"), self.arguments.get("db")
+        return bool(url.host) and databases == (None, None, None)
+
     def our_pool(self):
         if self.is_foreign:
             pool = self.make(self.theirs, "redis", self.arguments)
@@ -130,7 +139,7 @@ SUBCLASSES = {
 
 
 def compare(seed: int) -> str:
-    """Return "same", "refused", or "invalid" if redis-py refuses the call. Raises AssertionError."""
+    """Return "same", "refused", "piece", or "invalid" if redis-py refuses the call. Raises AssertionError."""
     case = Case.draw(seed)
     try:
         pool, servers = case.expected()
@@ -147,6 +156,9 @@ def compare(seed: int) -> str:
             refusal = str(error)
         else:
             refusal = ""
+    if case.may_be_a_piece:
+        assert "must name its database" in refusal, f"what may be a piece of a URL is not refused: {case}"
+        return "piece"
     if expected is None:
         assert "connection_class" in refusal, f"a conflict about TLS is not refused: {case}"
         return "refused"

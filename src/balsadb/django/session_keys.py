@@ -1,0 +1,27 @@
+"""Recognizes the keys of sessions, which never come from a local cache.
+
+Django reads a session again just before it saves it, so that a logout in another process holds.
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import Final
+
+from django.conf import settings
+
+_OF_DJANGO: Final = "django.contrib.sessions."
+"""The beginning of the keys of Django's own engines, and of ours."""
+
+
+class SessionKey(str):
+    """The name of a session in the database."""
+
+    __slots__ = ()
+
+
+def is_of_session(key: object) -> bool:
+    """Tell whether a key, as the program gives it, has the prefix of a session engine."""
+    engine = sys.modules.get(settings.SESSION_ENGINE) if settings.configured else None
+    prefix = getattr(getattr(engine, "SessionStore", None), "cache_key_prefix", _OF_DJANGO)
+    return isinstance(key, str) and key.startswith((_OF_DJANGO, prefix))
