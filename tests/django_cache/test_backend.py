@@ -165,11 +165,12 @@ def test_it_stores_what_the_backend_of_django_stores(make_cache, url):
 def test_a_fork_has_connections_of_its_own(make_cache, url):
     cache = make_cache(url)
     cache.set("count", 0)
-    taken = threading.Thread(target=cache._cache.get_client().connection_pool._lock.acquire)
+    lock = cache._cache.get_client().connection_pool._lock
     child = os.fork()
     if child == 0:
         status = 1
         try:
+            taken = threading.Thread(target=lock.acquire)
             taken.start()  # as if a thread of the parent had been in the pool
             taken.join()
             status = int(not all(cache.incr("count") for _ in range(50)))
