@@ -136,7 +136,7 @@ def test_an_exec_that_is_sent_again_in_a_new_session_keeps_its_watch(place, chan
     seen = []
     relay.loses = seen.append
     wire.ask_all("INCR n", "INCR n", "WATCH k")
-    id = re.search(rb"[0-9a-f]{32}-\d+-\d+", b"".join(seen))[0]
+    id = re.search(rb"evictable:[0-9a-f]{32}-\d+-\d+", b"".join(seen))[0]
     direct.ask_all([b"SESSION", b"CLOSE", id], "SET k theirs" if changes else "PING")
     assert wire.ask_all("MULTI", "SET k mine", "EXEC")[-1] == reply
     assert b"SESSIONEXPIRED" in b"".join(seen)
