@@ -86,11 +86,12 @@ def test_the_state_of_a_connection_is_restored(place):
     assert all(part in info for part in (b" name=me ", b" db=5 ", b" resp=3", b" lib-name=mine "))
 
 
-def test_a_subscriber_is_closed_if_its_node_still_serves(place):
+def test_a_monitor_is_closed_if_its_node_still_serves(place):
     relay, wire, _ = place
-    wire.ask("SUBSCRIBE c")
+    wire.ask("MONITOR")
     relay.reset()
-    assert wire.read() == b""
+    while line := wire.read():
+        assert line.startswith(b"+")
 
 
 @pytest.mark.parametrize(("changes", "reply"), [(True, b"*-1\r\n"), (False, b"*1\r\n+OK\r\n")])

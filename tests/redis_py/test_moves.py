@@ -57,8 +57,7 @@ def test_a_subscriber_leaves_a_frozen_node(cluster, url, protocol):
         assert len(kinds(messages, 2)) == 2
         with frozen(cluster, messages.connection, until_elected=True):
             messages.unsubscribe("old")  # only the next node answers this
-            assert kinds(messages, 3)[2] == ("unsubscribe", b"old", 1)
-            assert messages.connection.take_gap()
+            assert kinds(messages, 1) == [("unsubscribe", b"old", 1)]
             client.publish("old", "no")
             client.publish("news", "yes")
             assert kinds(messages, 1) == [("message", b"news", b"yes")]
@@ -67,7 +66,7 @@ def test_a_subscriber_leaves_a_frozen_node(cluster, url, protocol):
 @pytest.mark.extra
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.parametrize("command", ["subscribe", "psubscribe"])
-def test_a_first_subscription_that_is_lost_on_its_way_is_a_gap(cluster, url, protocol, command):
+def test_a_first_subscription_that_is_lost_on_its_way_is_sent_again(cluster, url, protocol, command):
     with Redis.from_url(url, **protocol) as client, client.pubsub() as messages:
         messages.subscribe("old")
         messages.unsubscribe("old")
@@ -75,31 +74,19 @@ def test_a_first_subscription_that_is_lost_on_its_way_is_a_gap(cluster, url, pro
         with frozen(cluster, messages.connection, until_elected=True):
             getattr(messages, command)("news")
             assert kinds(messages, 1) == [(command, b"news", 1)]
-            assert messages.connection.take_gap()
 
 
 @pytest.mark.extra
 @pytest.mark.parametrize("protocol", PROTOCOLS)
-def test_it_is_a_gap_with_asyncio_too(cluster, url, protocol):
+def test_it_is_sent_again_with_asyncio_too(cluster, url, protocol):
     async def listen():
         async with twin.Redis.from_url(url, **protocol) as client, client.pubsub() as messages:
             await messages.connect()
             with frozen(cluster, messages.connection, until_elected=True):
                 await messages.subscribe("news")
                 assert (await messages.get_message(timeout=20))["type"] == "subscribe"
-                assert messages.connection.take_gap()
 
     asyncio.run(listen())
-
-
-def test_a_move_before_the_first_subscription_is_no_gap(cluster, url):
-    with Redis.from_url(url, max_connections=1) as client, client.pubsub() as messages:
-        client.ping()
-        [connection] = client.connection_pool._available_connections
-        with frozen(cluster, connection, until_elected=True):
-            client.ping()
-        messages.subscribe("news")
-        assert not messages.connection._conversation._commands.has_gap
 
 
 def test_an_asyncio_subscriber_leaves_a_frozen_node(cluster, url):
@@ -112,7 +99,7 @@ def test_an_asyncio_subscriber_leaves_a_frozen_node(cluster, url):
                 waiting = asyncio.ensure_future(anext(stream))
                 await asyncio.sleep(0.05)
                 await messages.subscribe("more")  # while another task reads
-                assert [(await waiting)["channel"], (await anext(stream))["channel"]] == [b"news", b"more"]
+                assert (await waiting)["channel"] == b"more"
                 await client.publish("more", "yes")
                 return (await anext(stream))["data"]
 
@@ -167,7 +154,9 @@ def test_a_monitor_goes_on(cluster, url):
         client.monitor() as monitor,
         frozen(cluster, monitor.connection, until_elected=True),
     ):
-        while not monitor.connection.take_gap():
+        status = monitor.connection._conversation.driver.core.status
+        former = status.server
+        while status.server in (None, former):
             if monitor.connection.can_read(0.05):
                 monitor.next_command()
         with redis.Redis(monitor.connection.host, monitor.connection.port) as plain:

@@ -61,7 +61,7 @@ class ClientPolicy(Policy):
     def __init__(self, clients: Clients, core: Router, settings: ConnectionState, owner: Any) -> None:
         super().__init__(core, clients.upstreams.timeout, owner)
         self.edited = TELL_ROLE
-        self.shows_moves = False
+        self.outlives_kill = False
         self.state: State = OPEN
         self.is_worker = clients.for_workers
         self.answered_at = 0.0

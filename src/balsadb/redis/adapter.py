@@ -83,10 +83,6 @@ class FailOver(Base):
         """Tell whether the program has subscribed or monitors, or reads as a subscriber does."""
         return self._conversation.is_listening
 
-    def take_gap(self) -> bool:
-        """Tell, once for each move, that a subscriber is back and may have missed messages."""
-        return self._conversation.take_gap()
-
     def set_parser(self, parser_class: Any) -> None:
         """Set the parser of redis-py's own login, adapted to keep the text of errors."""
         super().set_parser(adapted(parser_class))

@@ -43,25 +43,14 @@ UNREAD_MAX: Final = 4096
 
 
 class Results(PubSub):
-    """A subscription to results, which reports confirmations, and when it has moved to another server."""
+    """A subscription to results, which reports confirmations."""
 
-    connection: Any
-
-    def __init__(
-        self, pool: Any, moved: Callable[[], None], confirmed: Callable[[bytes], None], **settings: Any
-    ) -> None:
+    def __init__(self, pool: Any, confirmed: Callable[[bytes], None], **settings: Any) -> None:
         super().__init__(pool, **settings)
-        self._moved = moved
         self._confirmed = confirmed
 
     def handle_message(self, response: Any, ignore_subscribe_messages: bool = False) -> Any:
-        """Call `moved` once the new server has confirmed the subscription.
-
-        A result that is stored later is also received. Celery's own reconnect reads first and subscribes
-        then, and so would wait forever for a result that is stored in between.
-        """
-        if self.connection is not None and self.connection.take_gap():
-            self._moved()
+        """Call `confirmed` for the confirmation of a subscription."""
         if isinstance(response, list) and response[0] in (b"subscribe", "subscribe"):
             self._confirmed(str_to_bytes(response[1]))
         return super().handle_message(response, ignore_subscribe_messages)
@@ -213,18 +202,11 @@ class Backend(RedisBackend):
         settings = ConnectionPool.kinds.settle(None, params)  # there may be no URL
         settings["connection_class"] = punctual(settings["connection_class"])
         client = super()._create_client(**settings)
-        client.pubsub = partial(Results, client.connection_pool, self._fetch_missed, self._note_confirmation)
+        client.pubsub = partial(Results, client.connection_pool, self._note_confirmation)
         return client
 
     def _note_confirmation(self, key: bytes) -> None:
         self.result_consumer.note_confirmation(key)
-
-    def _fetch_missed(self) -> None:
-        """Read the awaited results, which may have been published while there was no subscription."""
-        consumer = self.result_consumer
-        keys = list(consumer.subscribed_to)
-        for stored in filter(None, self.client.mget(keys) if keys else ()):
-            consumer.on_state_change(self.decode_result(stored), None)
 
     def _params_from_url(self, url: str, defaults: dict[str, Any]) -> dict[str, Any]:
         """Resolve the URL and Celery's settings. As with `redis://`, a URL overrides `redis_db`."""

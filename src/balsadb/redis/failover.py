@@ -122,14 +122,6 @@ class Conversation:
         """Tell whether CLIENT TRACKING is in effect. A call that gets no reply ends it."""
         return self._commands.state.caches and not self._commands.has_ended
 
-    def take_gap(self) -> bool:
-        """Tell, once for each move, that a subscriber is back and may have missed messages."""
-        commands = self._commands
-        if not (commands.has_gap and commands.is_idle and self.driver.core.status.server):
-            return False
-        commands.forget_gap()
-        return True
-
     # ------------------------------------------------------------------ the direct path
 
     def begin_directly(self, argv: list[bytes]) -> bytes:
@@ -234,8 +226,6 @@ class Conversation:
         connection = self._commands
         last = commands[-1][0].upper() if commands else b""
         if last in LISTENING:
-            if not self.is_listening:
-                connection.forget_gap()  # it was lost before the program began to listen
             self.is_listening = True
         elif self.is_listening:
             goes_on = connection.state.hears or not connection.is_idle or last == b"PING"

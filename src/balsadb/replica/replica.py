@@ -122,6 +122,7 @@ class Replica:
             ReadContext(machine, status, turn, checkpoints, options), requests
         )
         self._responder = responder = Responder(node.id, boot, machine, turn, queues, long_reads, gate)
+        self.messages = responder.messages
         self._executor = Executor(
             node,
             machine,
@@ -419,7 +420,7 @@ class Replica:
         self._checkpoints.tick()
         self._applying.tick()
         if node.removed and not self.removed:  # it gets no more entries (rule P5)
-            self._responder.missed = True
+            self.messages.missed = True
             queues.end(Ending(self.membership.leave(), UNKNOWN, removed=node.id))
         self.contact.tick(self._intake.is_too_stale, is_excused)
         if self.contact.cut_off:
@@ -469,11 +470,11 @@ class Replica:
         responder = self._responder
         observed = self._observed
         self.requests.finished = []
-        if responder.touched or responder.missed:
+        if responder.touched or self.messages.missed:
             effects.touched = responder.touched
-            effects.missed = responder.missed
+            effects.missed = self.messages.missed
             responder.touched = []
-            responder.missed = False
+            self.messages.missed = False
         if self._prefetcher.wanted is not None:
             effects.prefetch = self._prefetcher.wanted
             self._prefetcher.wanted = None

@@ -14,7 +14,7 @@ from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.ownership import Crossings, Ownership, SlotTraffic
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.replica.applying.touched import Touched
-from balsadb.server.clients.commands.listening import may_listen
+from balsadb.server.clients.commands.listening import may_listen, shard_of_channels
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.home_watch import HomeWatch
 from balsadb.server.peers import joining
@@ -140,6 +140,8 @@ class Sharding:
             elif narrowed >> state.database & 1 and not may_listen(state, shards):
                 refusal = _SLOTS_MOVED
             if refusal is not None:
+                if (heir := shard_of_channels(state, shards)) is not None:
+                    self._registry.positions.hand_over(state, heir)
                 connection.flush()
                 if not connection.say_goodbye(refusal.text):
                     connection.discard_and_close()

@@ -32,7 +32,7 @@ CAUSES = {
 def connect(handshake):
     context = Context(ClerkOptions(), Highest(), secure=True, single=False, raw=False, breaker=False)
     connection = Connection(context, SERVERS[0], 0)
-    connection.begin_handshake(handshake, ASKS)
+    connection.begin_handshake(handshake, ASKS, None)
     return connection
 
 

@@ -81,7 +81,7 @@ FEED_BUGS = (
         "subscribers are not told that their node installed a snapshot",
         "C4",
         40,
-        ("replica.applying.responder:Responder.installed", "self.missed = True", "pass"),
+        ("replica.applying.responder:Responder.installed", "self.messages.skip()", "pass"),
         focus=FEEDS,
     ),
     mutant(
@@ -89,9 +89,38 @@ FEED_BUGS = (
         "S4",
         40,
         (
-            "replica.applying.executor:Executor._apply_entry",
+            "replica.applying.executor:Executor._publish",
             "if index <= self._status.loaded_index:",
             "if False:",
+        ),
+        focus=FEEDS,
+    ),
+    mutant(
+        "a subscriber that moves skips a message",
+        "M6",
+        20,
+        (
+            "replica.applying.message_history:MessageHistory.after",
+            "key=_INDEX) :]",
+            "key=_INDEX) + 1 :]",
+        ),
+        focus=FEEDS,
+    ),
+    mutant(
+        "a subscriber resumes at a node that no longer has its messages",
+        "M6",
+        40,
+        ("server.clients.services.positions:Positions.resume", "history.oldest <= start", "0 <= start"),
+        focus=FEEDS,
+    ),
+    mutant(
+        "a subscriber gets the messages of a node before it has resumed there",
+        "M6",
+        20,
+        (
+            "client.failover.position:SubscriberPosition.resumption",
+            "if self.is_lost or",
+            "self._is_resuming = False\n    if self.is_lost or",
         ),
         focus=FEEDS,
     ),

@@ -148,9 +148,21 @@ class Client:
                 for side in self.sides
             ]
             self._play.note(self, f"  <= {shown(expected)}")
-            if expected != got:
+            if expected != got and not self._swaps_patterns(expected, got):
                 fits_move = got in (CLOSED, permitted.FLUSH)  # differences 3 and 4
                 raise Difference(self, "a push message", expected, got, fits_move=fits_move)
+
+    def _swaps_patterns(self, expected, got):
+        """Allow for difference 5: let `got` take the place of `expected` among the proxy's pushes."""
+        pushes = self.proxy.pushes
+        if not (self._play.moves and all(b"\npmessage\r" in one[:20] for one in (expected, got))):
+            return False
+        if decode_frame(expected)[2:] != decode_frame(got)[2:] or not self.proxy.wait(
+            lambda: expected in pushes
+        ):
+            return False
+        pushes[pushes.index(expected)] = got
+        return True
 
     def _proxy_has_push(self):
         pushes = self.proxy.pushes

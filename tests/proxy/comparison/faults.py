@@ -48,7 +48,11 @@ FAULTS = {
         seeds=range(2, 100, 2),
     ),
     "subscriber-restored-silently": fault(
-        ("client.failover.connection:FailoverConnection.closed_by_node", "self.state.hears or ", ""),
+        (
+            "client.failover.position:SubscriberPosition.resumption",
+            "self._is_resuming or self._adding",
+            "False",
+        ),
     ),
     "half-close-loses-pop": fault(
         (

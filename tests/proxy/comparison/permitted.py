@@ -7,14 +7,14 @@ Always:
 
 With moves:
 
-3. A subscriber or monitor whose connection to a live node is cut is closed, and so are both ends of a
-   CLIENT TRACKING REDIRECT.
+3. A monitor whose connection to a live node is cut is closed, and so are both ends of a
+   CLIENT TRACKING REDIRECT, and a subscriber that is cut before its first position.
 4. A RESP3 tracking client is told to flush its cache, and may miss single invalidations.
-5. Waiters may change their order.
+5. Waiters may change their order, and so may the patterns that match one message.
 6. A client is closed if its password, or the permission for its SELECT, SETNAME or the like, was revoked.
    It may get -WRONGPASS or -NOAUTH first.
 7. An administrative command in flight may get -UNKNOWN, and so may a ONCE of the client that is refused.
-8. PUBLISH may count 0 subscribers if its reply was lost.
+8. PUBLISH may count 0 subscribers if its reply was lost, and leaves out those that are moving.
 9. A write gets -UNKNOWN if its session has ended and an attempt was lost as well. If it is a blocking one,
    its client is closed instead, so that a worker reconnects. This ends the seed.
 

@@ -184,9 +184,17 @@ class Play:
             for given in commands:
                 self.operate(given)
         for client in listeners or ():
-            client.expect_end(only_proxy=True)  # difference 3
+            if client.node.monitors:
+                client.expect_end(only_proxy=True)  # difference 3
+            else:
+                self._await_resumption(client)
         if not commands:
             self.settle()
+
+    def _await_resumption(self, subscriber):
+        """PUBLISH counts a subscriber only when it is back (difference 8)."""
+        with self.calm():
+            subscriber.ask("PING")
 
     def end_sessions(self):
         """End the proxy's sessions, unless an attempt may be outstanding."""

@@ -93,5 +93,5 @@ class TrappingRelay(Relay):
         return None
 
     def _spares(self, link):
-        """A listener would be closed (difference 3). A write in an ended session would end the seed (9)."""
+        """A listener may be closed (difference 3). A write in an ended session would end the seed (9)."""
         return link in self._listening or not self._ended.isdisjoint(self._latest.get(link, ()))

@@ -44,15 +44,20 @@ def test_they_wait_for_the_answer_and_only_the_old_ones_are_dropped(answer, expe
     assert subscriber.heard == expected
 
 
-def test_a_subscription_does_not_wait_for_the_writes_before_it():
-    """Or a message that the program publishes next, on another connection, could miss it."""
+@pytest.mark.parametrize("is_one_chunk", [True, False])
+@pytest.mark.parametrize(("command", "before", "after"), [(b"SUBSCRIBE", 0, 1), (b"UNSUBSCRIBE", 1, 0)])
+def test_a_subscription_changes_after_the_commands_before_it(is_one_chunk, command, before, after):
     server = Rig()
-    connection, transport = server.connect(kernel_bytes=1 << 30)
-    connection.data_received(b"SET a 1\r\nSUBSCRIBE news\r\n")
-    assert server.registry.subscriptions.listeners(Kind.CHANNEL, b"news") == 1
-    assert [request.kind for request in server.requests] == [RequestKind.CLOCK, RequestKind.WRITE]
+    connection, _ = server.connect(kernel_bytes=1 << 30)
+    connection.state.resp3 = True
+    subscriptions = server.registry.subscriptions
+    subscriptions.subscribe(connection.state, Kind.CHANNEL, [b"news"] * before)
+    chunks = [b"PUBLISH news mine\r\n", command + b" news\r\n"]
+    for chunk in [b"".join(chunks)] if is_one_chunk else chunks:
+        connection.data_received(chunk)
+    assert subscriptions.listeners(Kind.CHANNEL, b"news") == before
     server.answer(7)
-    assert transport.sent == b":7\r\n*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n"
+    assert subscriptions.listeners(Kind.CHANNEL, b"news") == after
 
 
 def test_the_messages_of_one_turn_arrive_in_their_order():

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections import deque
 
 import redis
 
@@ -13,8 +12,6 @@ from soak.results import InOrder, WrongResult
 
 CHANNEL = KEY = "news"
 POLL_SECONDS = 0.5
-MOVE_SECONDS = 15
-"""A move excuses a gap in the messages that the proxy delivers up to this much later."""
 
 
 class Publisher(Load):
@@ -95,27 +92,9 @@ class NodeSubscriber(Subscriber):
 
 
 class ProxySubscriber(Subscriber):
-    """May also miss the messages of a time in which the proxy moved connections to another node."""
-
     def prepare(self) -> None:
         self.address = self.deployment.proxy_address
         super().prepare()
-        self._moves = deque([(time.monotonic(), self._count_moves())])
-        """Recent values of the proxy's counter, with their times."""
-
-    def received(self, number: int) -> None:
-        if number > self.order.last + 1 and self._count_moves() > self._moves[0][1]:
-            self.cut_off += 1
-            self.order.allow_gap()
-        now = time.monotonic()
-        if now - self._moves[-1][0] > MOVE_SECONDS / 3:
-            self._moves.append((now, self._count_moves()))
-            while now - self._moves[1][0] > MOVE_SECONDS:
-                self._moves.popleft()
-        super().received(number)
-
-    def _count_moves(self) -> float:
-        return self.deployment.proxy.metric("moves_total")
 
 
 class Watcher(Listener):

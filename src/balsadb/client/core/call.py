@@ -27,11 +27,28 @@ class Random(Protocol):
         ...
 
 
+class Resumption:
+    """The last command of a subscriber's handshake."""
+
+    def __init__(self, command: bytes, is_needed: bool) -> None:
+        self.command = command
+        self.is_needed = is_needed
+        """False if a node that rejects the command may be used all the same."""
+
+
 class Listener(Protocol):
     """Takes what a server sends unasked, such as Pub/Sub messages."""
 
     def take_push(self, reply: Any, tag: bytes) -> bool:
         """Take `reply` and return True if it answers no command. `tag` is that of its connection."""
+        ...
+
+    def take_position(self, position: bytes) -> None:
+        """Take the position in the log that follows the Pub/Sub messages so far."""
+        ...
+
+    def connected(self, now: float) -> Resumption | None:
+        """Note that a handshake begins, and return what it needs besides the connection's state."""
         ...
 
     def restored(self, reply: Any) -> None:

@@ -11,5 +11,6 @@ routes.py                how each command is run
 state.py                 the login, database, subscriptions and so on, as the handshake that restores them
 transaction.py           the commands between MULTI and EXEC, which are sent as a whole
 replies.py               the replies, in the order of their commands
+position.py              where a subscriber's messages go on after a move
 pushes.py                which replies answer no command
 """

@@ -10,13 +10,14 @@ from __future__ import annotations
 from math import inf
 from typing import Any, Final
 
-from balsadb.client.core.call import Call
+from balsadb.client.core.call import Call, Resumption
 from balsadb.client.core.shard.direct import DirectPath
 from balsadb.client.failover.blocking import BlockingCommands
 from balsadb.client.failover.held_call import HeldCall
 from balsadb.client.failover.pipeline import Pipeline
 from balsadb.client.failover.policy import Policy
-from balsadb.client.failover.pushes import FLUSH, as_push, is_confirmation
+from balsadb.client.failover.position import RESUMED, SubscriberPosition
+from balsadb.client.failover.pushes import FLUSH, as_push, is_published
 from balsadb.client.failover.replies import (
     LARGE_REPLY_BYTES,
     Pending,
@@ -56,14 +57,13 @@ class FailoverConnection:
         self.core = policy.core
         self.state = state
         self.policy = policy
-        self.has_gap = False
-        """Set when a connection was lost that had a subscription, or commands that may add one."""
         self.pushed_bytes = 0
         """Total size of the messages received."""
         self.replies = Replies(state)
         self.pipeline = Pipeline(policy, state, self.replies)
         self.queued = self.pipeline.queued
-        self._state_commands = StateCommands(self.pipeline, self._follow_client)
+        self._position = SubscriberPosition(state, self.replies)
+        self._state_commands = StateCommands(self.pipeline, self._position, self._follow_client)
         self._blocking = BlockingCommands(self.pipeline)
         self.transactions = TransactionCommands(self.pipeline, self._state_commands)
         self._held_call = HeldCall(self.pipeline)
@@ -127,10 +127,6 @@ class FailoverConnection:
         """Repeat no failed call from now on, whatever the policy says."""
         self._held_call.give_up()
 
-    def forget_gap(self) -> None:
-        """Clear `has_gap`."""
-        self.has_gap = False
-
     # ------------------------------------------------------------------ events
 
     def advance(self, now: float, has_more: bool = False) -> None:
@@ -186,33 +182,49 @@ class FailoverConnection:
         message = as_push(reply, tag, self.state.only_listens, self.state.may_monitor)
         if message:
             self.pushed_bytes += len(message)
-            self.replies.push(message)
+            if is_published(message):
+                self._position.take_message(message)
+            else:
+                self.replies.push(message)
         return bool(message)
 
+    def take_position(self, position: bytes) -> None:
+        """Pass on the messages before a position."""
+        self._position.take_position(position)
+
+    def connected(self, now: float) -> Resumption | None:
+        """Let a subscriber resume at its position. End one that has none, since it would miss messages."""
+        if self._position.is_lost:
+            self._hang_up()
+        return self._position.resumption(now)
+
     def restored(self, reply: Any) -> None:
-        """Pass on the confirmation of a subscription."""
-        if self.policy.shows_moves and is_confirmation(reply):
-            self.replies.push(reply)
+        """Note that a subscriber has resumed."""
+        if reply == RESUMED:
+            self._position.resumed()
 
     def disconnected(self) -> None:
         """Make the client's cache safe, since invalidations may be lost."""
         self._forget_id()
         self.state.move()
-        self.has_gap = self.has_gap or self.state.hears or not self.is_idle
+        self._position.disconnected()
         if self._redirects:
             self.drop_queued()
         elif self.state.caches:
             self.replies.push(FLUSH)
 
     def closed_by_node(self, killed: bool) -> None:
-        """End a client that was killed, or that would miss messages without a sign."""
-        if self.state.hears or (killed and not self.policy.shows_moves):
-            for pending in self.replies.due:
-                if not pending.call.done:
-                    pending.divert(self._close_at)
-                    if not self.replies.is_shared:
-                        self.core.abandon(pending.call)
-            self.drop_queued()
+        """End a client that was killed, or a monitor that its node has dropped."""
+        if self.state.monitors or (killed and (self.state.hears or not self.policy.outlives_kill)):
+            self._hang_up()
+
+    def _hang_up(self) -> None:
+        for pending in self.replies.due:
+            if not pending.call.done:
+                pending.divert(self._close_at)
+                if not self.replies.is_shared:
+                    self.core.abandon(pending.call)
+        self.drop_queued()
 
     def _close_at(self, pending: Pending) -> list[bytes]:
         self.close()

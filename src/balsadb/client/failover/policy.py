@@ -38,8 +38,8 @@ class Policy:
         """Whether a lone quick command is offered to `share`."""
         self.edited: frozenset[bytes] = frozenset()
         """The names of the reads whose replies must pass `answer`."""
-        self.shows_moves = True
-        """Whether the caller outlives CLIENT KILL, and gets the confirmations of restored subscriptions."""
+        self.outlives_kill = True
+        """Whether a caller that awaits no messages stays connected after CLIENT KILL."""
         self._waits_for_room = waits_for_room
 
     def submit(self, command: Command, once: bool = False) -> Call:

@@ -12,6 +12,8 @@ _MESSAGES: Final[tuple[bytes, ...]] = (
     b"*3\r\n$8\r\nsmessage\r\n",
 )
 """The beginnings of Pub/Sub messages in RESP2."""
+_IN_BOTH_PROTOCOLS: Final[tuple[bytes, ...]] = _MESSAGES + tuple([b">" + one[1:] for one in _MESSAGES])
+_REDIRECTED: Final = _MESSAGES[0] + b"$20\r\n__redis__:invalidate\r\n"
 
 
 def as_push(frame: bytes, tag: bytes, only_listens: bool, monitors: bool) -> bytes:
@@ -27,6 +29,11 @@ def as_push(frame: bytes, tag: bytes, only_listens: bool, monitors: bool) -> byt
             return frame if frame[1:2].isdigit() else b""
         return b"+" + frame[1 + len(tag) :] if frame.startswith(tag, 1) else b""
     return frame if only_listens and frame.startswith(_MESSAGES) else b""
+
+
+def is_published(push: bytes) -> bool:
+    """Tell whether a push is a Pub/Sub message, and not an invalidation or a line of MONITOR."""
+    return push.startswith(_IN_BOTH_PROTOCOLS) and not push.startswith(_REDIRECTED)
 
 
 def is_confirmation(frame: bytes) -> bool:

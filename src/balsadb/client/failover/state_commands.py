@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from balsadb.client.failover.pipeline import Pipeline
+from balsadb.client.failover.position import SubscriberPosition
 from balsadb.client.failover.replies import (
     Pending,
     has_failed,
@@ -27,18 +28,25 @@ from balsadb.resp.frames import decode_frame
 class StateCommands:
     """Runs each such command alone, and follows its effect in the `ConnectionState`."""
 
-    def __init__(self, pipeline: Pipeline, follow_client: Callable[[list[bytes], bytes], None]) -> None:
+    def __init__(
+        self,
+        pipeline: Pipeline,
+        position: SubscriberPosition,
+        follow_client: Callable[[list[bytes], bytes], None],
+    ) -> None:
         """`follow_client` gets each CLIENT command that has succeeded, and its reply."""
         self._pipeline = pipeline
         self._policy = pipeline.policy
         self._core = pipeline.core
         self._replies = pipeline.replies
         self._state = pipeline.state
+        self._position = position
         self._follow_client = follow_client
 
     def reset(self) -> None:
         """Run RESET."""
         self._state.apply([b"RESET"])
+        self._position.forget()
         self._pipeline.take_caching()
         self._replies.reset_mode()
         self._core.disconnect("RESET", drop_session=True)  # it belongs to a user, and expires by itself
@@ -53,7 +61,9 @@ class StateCommands:
             self._core.end_session(self._policy.now)  # it could not be renewed
         self._pipeline.take_caching()
         self._core.listen_at(self._state.slot_of_channels(argv))
-        self._pipeline.run_alone(self._policy.submit(command), partial(self._subscribed, argv))
+        call = self._policy.submit(command)
+        self._pipeline.run_alone(call, partial(self._subscribed, argv))
+        self._position.begin(argv, call, self._policy.now)
         self._state.begin(b"SUBSCRIBE")
 
     def _subscribed(self, argv: list[bytes], pending: Pending) -> list[bytes]:
@@ -61,14 +71,18 @@ class StateCommands:
         replies = [*leading_replies(call), last_reply(call)]
         if has_failed(call):
             self._pipeline.end()
-        if has_failed(call) or (len(replies) <= call.command.led or all(one[0] == 0x2D for one in replies)):
+        is_refused = len(replies) <= call.command.led or all(one[0] == 0x2D for one in replies)
+        if has_failed(call) or is_refused:
             replies = replies if pending.shows and not has_failed(call) else pending.reply()
         elif len(argv) == 1:
             self._state.apply(argv)
         else:  # a node may refuse single channels
             self._state.apply([argv[0], *[one for one, reply in zip(argv[1:], replies) if reply[0] != 0x2D]])  # noqa: B905
+        messages = self._position.end(has_failed(call) or is_refused)
+        if messages is None:
+            self._core.disconnect("a subscription was refused")
         self._pipeline.follow_state()
-        return replies
+        return replies + (messages or [])
 
     def run(self, name: bytes, argv: list[bytes]) -> None:
         """Run any other command that may read or change the state."""

@@ -15,6 +15,9 @@ ASK_FOR_HEARTBEATS: Final = encode("HEARTBEAT")
 ASK_FOR_LEASES: Final = encode("CLERK", "LEASES")
 """Lets the leader answer the connection's reads under a lease. An older server replies with an error."""
 
+ASK_FOR_POSITIONS: Final = encode("CLERK", "POSITIONS")
+"""Makes the node tell a subscriber its position in the log. An older server replies with an error."""
+
 ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
 """The query for the members on a connection without a tag. It needs a permission, unlike `ASK_FOR_TAG`."""
 

@@ -63,6 +63,8 @@ CLERK: Final = (
     sub("HELP", 2, _HELP, "Print the subcommands", _OWN, level=UNSHARED),
     sub("LEASES", 2, _MUTE, "Let the leader answer reads under a lease", _OWN, level=UNSHARED),
     sub("LEAVE", 2, _MUTE, "Treat long reads as after a half-close", _OWN, level=UNSHARED),
+    sub("POSITIONS", 2, _MUTE, "Tell a subscriber its position in the log", _OWN, level=UNSHARED),
+    sub("RESUME", -3, _MUTE, "Return a subscriber's messages since a position", _OWN, level=UNSHARED),
     sub("WATCH", -4, _MUTE, "Make a transaction depend on revisions of keys", _OWN, level=UNSHARED),
 )
 

@@ -165,17 +165,22 @@ class Executor:
                 if entry.kind is EntryKind.MEMBERSHIP:
                     self._membership.take(decode_configuration(payload_of(entry)))
                 self._responder.tell_changes()  # an entry of any kind may have expired keys
-            if index <= self._status.loaded_index:
-                # The entry was committed before this process started, so don't deliver its Pub/Sub messages.
-                observed.messages.clear()
-            elif observed.messages:
-                for message in observed.messages[self._published :]:
-                    message.index = index
-                    message.time_ms = machine.log_time_ms
+            if observed.messages:
+                self._publish(index)
             if skips:
                 self.incidents.append(Skipped(index, skips))
             self._responder.proposals.discard_dead(entry.term)
         self._checksums.own.values.append(machine.safeguards.checksum)
+
+    def _publish(self, index: Index) -> None:
+        """Record the Pub/Sub messages of the entry that was just applied."""
+        messages = self._observed.messages
+        for message in messages[self._published :]:
+            message.index = index
+            message.time_ms = self._machine.log_time_ms
+            self._responder.messages.add(message)
+        if index <= self._status.loaded_index:
+            messages.clear()  # they were delivered before this process started
 
     def _apply_again(self, entry: Entry, skips: tuple[int, ...]) -> None:
         """Replay an entry after a rollback. Clients have already seen its effects."""

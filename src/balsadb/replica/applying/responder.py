@@ -6,6 +6,7 @@ from balsadb.errors import DataError
 from balsadb.kv.apply.machine import Outcome, StateMachine
 from balsadb.kv.protocol.errors import HALTING
 from balsadb.raft.types import Index, NodeId
+from balsadb.replica.applying.message_history import MessageHistory
 from balsadb.replica.applying.touched import Touched, note_reads, touched_by
 from balsadb.replica.applying.turn import Turn
 from balsadb.replica.cluster.identity import OLD_META, later_start
@@ -45,8 +46,7 @@ class Responder:
         self._interleaved = long_reads.interleaved
         self.touched: list[Touched] = []
         """The keys changed in this turn, for CLIENT TRACKING; recorded only while a client tracks keys."""
-        self.missed = False
-        """True if subscribers must be told that they have missed Pub/Sub messages."""
+        self.messages = MessageHistory(gate)
 
     def answer(self, index: Index, outcome: Outcome, own: Payload | None) -> bool:
         """Handle an applied COMMANDS entry. If this process proposed it, answer it and return True."""
@@ -134,7 +134,7 @@ class Responder:
         self.blocked.wake_all()
         if self._observed.tracking:
             self.touched.append(Touched(None, self._machine.applied_index, None))
-        self.missed = True  # subscribers miss any Pub/Sub messages of the entries that the snapshot covers
+        self.messages.skip()
         # Rule P4: this node's payloads that the snapshot covers have run, but their replies are unknown here.
         origin = self._machine.origins.get(self._node)
         if origin is not None and origin.boot >= self._boot:

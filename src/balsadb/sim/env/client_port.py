@@ -1,4 +1,4 @@
-"""The server's client port, without logins, subscriptions, limits and the fair sharing of turns.
+"""The server's client port, without logins, limits and the fair sharing of turns.
 
 The production `Dispatcher` turns commands into requests, and the production `ReplyQueue` orders and tags the
 replies. This module replaces `ClientConnection`, and the handlers that need a whole node or `urandom`.
@@ -16,7 +16,7 @@ from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.reply import Reply
 from balsadb.replica.reads.quick_reads import DECLINED
 from balsadb.replica.replica import Replica
-from balsadb.replica.requests.request import ConnectionOrder, Request
+from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
 from balsadb.server.clients.commands.view import NodeView
@@ -26,12 +26,12 @@ from balsadb.server.clients.dispatch.command_group import CommandGroup
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.clients.net.heartbeats import HEARTBEAT_MS
 from balsadb.server.clients.net.reply_queue import ReplyQueue
-from balsadb.server.clients.services.slow_log import SlowLog
 from balsadb.server.telemetry.counters import CommandCounts
 from balsadb.shards.broadcasts import Broadcasts
 from balsadb.shards.reports import directory_of
 from balsadb.shards.surroundings import lineage_of
 from balsadb.sim.env.loop import ProcessLoop
+from balsadb.sim.env.port_registry import PortRegistry
 from balsadb.sim.views import ServerView
 
 
@@ -51,10 +51,9 @@ _LOCAL = b"CLERK", b"CLUSTER", b"HEARTBEAT", b"SELECT"
 class _View:
     """The part of `NodeView` that the dispatcher needs."""
 
-    def __init__(self, replica: Replica) -> None:
+    def __init__(self, replica: Replica, registry: PortRegistry) -> None:
         self._replica = replica
-        self.registry = SimpleNamespace(slow_log=SlowLog(lambda: 0, lambda _: None))
-        self.registry.slow_log.choose(-1)
+        self.registry = registry
 
     @property
     def level(self) -> int:
@@ -78,6 +77,8 @@ class ClientPort(asyncio.Protocol):
     def __init__(self, server: ServerView, loop: ProcessLoop, release: Release) -> None:
         assert server.replica is not None
         self.state = ClientState(1)
+        self.state.opened_ms = server.monotonic_ms()
+        self.registry = PortRegistry(server.replica, self._push)
         self._server = server
         self._replica = server.replica
         self._loop = loop
@@ -86,7 +87,7 @@ class ClientPort(asyncio.Protocol):
         self._parser = CommandParser()
         self._order = ConnectionOrder(self)
         counts = CommandCounts()
-        view = cast(NodeView, _View(server.replica))
+        view = cast(NodeView, _View(server.replica, self.registry))
         self._dispatcher = Dispatcher(self.state, view, counts)
         self._replies = ReplyQueue(counts, view)
         self._backlog: list[list[bytes]] = []
@@ -102,6 +103,17 @@ class ClientPort(asyncio.Protocol):
         """Forget the client. Its writes in flight may still commit."""
         self._backlog.clear()
         self._end_wait()
+        self.registry.subscriptions.forget(self.state)
+
+    def drop_subscriber(self) -> None:
+        """Close the connection if it has subscriptions, because the node has missed messages."""
+        if self.state.listens:
+            self.registry.subscriptions.forget(self.state)
+            self._transport.abort()
+
+    def _push(self, client: ClientState, data: bytes) -> None:
+        self._replies.push(data)
+        self._loop.call_soon(self._advance)
 
     def data_received(self, data: bytes) -> None:
         """Parse commands and submit them to the replica. On a tagged connection a blank line ends a wait."""
@@ -134,6 +146,7 @@ class ClientPort(asyncio.Protocol):
 
     def _advance(self) -> None:
         """Send replies and dispatch commands, until both have to wait for the replica."""
+        self.registry.subscriptions.release()
         while True:
             parts: list[bytes] = []
             while self._replies.take(parts):
@@ -141,7 +154,7 @@ class ClientPort(asyncio.Protocol):
             if parts:
                 self._transport.write(b"".join(parts))
             self._is_held = self._is_held and bool(self._replies.items)
-            if self._is_held or self._replies.awaited is not None or not self._backlog:
+            if self._is_held or not self._backlog or self._replies.holds_back(self._backlog[0]):
                 return
             self._dispatch()
 
@@ -163,6 +176,9 @@ class ClientPort(asyncio.Protocol):
             self._submit(self._dispatcher.dispatch([argv]))
 
     def _submit(self, group: CommandGroup) -> None:
+        if group.local is not None and group.local.subscribes:
+            self.state.subscribed_since = Request(ConnectionOrder(self), RequestKind.CLOCK, [], (), 1, 0)
+            self._ask(self.state.subscribed_since)
         literals = self._replies.add_leading(group.literals)
         self._order.allows_leases = self.state.allows_leases
         if group.answers:
@@ -170,9 +186,13 @@ class ClientPort(asyncio.Protocol):
             request.literals, request.context = literals, False
             if group.then is not None:
                 self._replies.awaited = request, group.then
-            self._replies.items.append(request)
-            self._replica.submit(request)
-            self._server.wake()
+            self._ask(request)
+
+    def _ask(self, request: Request) -> None:
+        self._replies.items.append(request)
+        self._replies.unanswered += request.answers
+        self._replica.submit(request)
+        self._server.wake()
 
     # ------------------------------------------------------------------ local commands
 
@@ -218,6 +238,10 @@ class ClientPort(asyncio.Protocol):
         if self._transport.is_closing():
             return
         self._loop.call_later(HEARTBEAT_MS / 1000, self._beat)
-        waits = self._replies.items or not self._parser.at_boundary
+        if self.state.listens and self._replica.contact.cut_off:
+            self.drop_subscriber()
+            return
+        self.registry.positions.renew(self.state)
+        waits = self._replies.items or not self._parser.at_boundary or self.state.listens
         if waits and self._replies.may_interject(self.state.heartbeat):
             self._transport.write(b"-%b\r\n" % self.state.heartbeat)

@@ -96,10 +96,11 @@ def _move_with_old_password(play, stale):
     for client in stale[2:]:
         client.close()
     with play.rig.failing_logins(4):
+        for client in stale:
+            client.may_be_closed = True
         if play.chance(0.5):
             play.move()
         for client in stale:
-            client.may_be_closed = True
             client.ask_all(_PROBES)
             client.close()
 

@@ -40,6 +40,11 @@ def subscribe(play):
     for _ in range(play.rng.randint(1, 4)):
         publish(play)
         play.disturb()
+        if play.moves and play.chance(0.3):
+            play.move(
+                ["EVAL", "redis.call('PUBLISH', unpack(ARGV))", 0, play.rng.choice(_CHANNELS), "meanwhile"]
+            )
+            play.compare_pushes()
         if play.chance(0.4):
             other = play.rng.choice(("PING", "PING message", "INCR a:n", _subscription(play, "UNSUBSCRIBE")))
             play.rng.choice(clients).ask(other)
@@ -109,8 +114,10 @@ def redirect(play):
         if client.ask(["CLIENT", "TRACKING", "ON", "REDIRECT", number]) == OK:
             _cache_and_change(play, client, prefix, "")
             if play.moves and play.chance(0.5):
+                target.may_be_closed = client.may_be_closed = True
                 play.move()
-                client.expect_end(only_proxy=True)  # difference 3
+                for end in client, target:
+                    end.expect_end(only_proxy=True)  # difference 3
             client.ask("CLIENT TRACKING OFF")
         target.close()
 

@@ -10,7 +10,7 @@ from collections import deque
 from math import inf
 from typing import Any, Final
 
-from balsadb.client.core.call import Address, Before, Call, Close, Connect, Listener, Probe, Send
+from balsadb.client.core.call import Address, Before, Call, Close, Connect, Listener, Probe, Resumption, Send
 from balsadb.client.core.cluster.cursor import Cursor
 from balsadb.client.core.cluster.hello import UNKNOWN_NODE, Hello, read_hello, read_members
 from balsadb.client.core.connection.dialect import Dialect, demands_login, read_rejection
@@ -30,7 +30,6 @@ from balsadb.client.core.waiting import INTERRUPT, Waiting
 from balsadb.client.protocol.encoding import Kind
 from balsadb.client.protocol.handshake import (
     ASK_FOR_HEARTBEATS,
-    ASK_FOR_LEASES,
     ASK_FOR_MEMBERS,
     ASK_FOR_TAG,
     Handshake,
@@ -88,6 +87,8 @@ class Connection:
         """Why the connection has ended, while it is PROBING."""
         self._context = context
         self._deadline = context.now + context.options.connect_timeout  # of CONNECTING and PROBING
+        self._state_commands: list[bytes] = []  # the part of the handshake that restores the state
+        self._optional: list[bytes] = []  # the commands of the handshake that the node may reject
         self._suspected_at = -inf
         self._has_plain = False  # whether a call that can't be retried was sent since it was last idle
         self._framer = ReplyFramer() if context.is_raw else None
@@ -116,16 +117,18 @@ class Connection:
 
     # ------------------------------------------------------------------ the handshake
 
-    def begin_handshake(self, handshake: Handshake, asks: list[bytes]) -> None:
+    def begin_handshake(self, handshake: Handshake, asks: list[bytes], last: Resumption | None) -> None:
         """Send the handshake. `asks` are the commands that an older node may reject."""
         self.enter(State.NEGOTIATING if handshake.for_older else State.GREETING)
-        self._greet(handshake.logins + asks + ([] if handshake.for_older else handshake.state))
+        self._state_commands = handshake.state if last is None else [*handshake.state, last.command]
+        self._optional = asks if last is None or last.is_needed else [*asks, last.command]
+        self._greet(handshake.logins + asks + ([] if handshake.for_older else self._state_commands))
 
     def continue_handshake(self, handshake: Handshake) -> bool:
         """Send the next part of the handshake if that is due, and tell whether all of it has succeeded."""
         if self.state is State.NEGOTIATING and not self.greetings:
             self.enter(State.GREETING)
-            self._greet(([] if self.dialect.tag else handshake.for_older) + handshake.state)
+            self._greet(([] if self.dialect.tag else handshake.for_older) + self._state_commands)
         return not self.greetings and self.state is not State.CLOSED
 
     def logged_in(self, asks: list[bytes]) -> None:
@@ -133,6 +136,7 @@ class Connection:
         if self.dialect.tag or self.dialect.needs_login:
             self.enter(State.CHANGING_USER if self.dialect.tag else State.GREETING)
             self.dialect.needs_login = False
+            self._optional = asks
             self._greet(asks)
 
     def accept(self, history: History) -> None:
@@ -149,7 +153,7 @@ class Connection:
         command = self.greetings.popleft()
         if isinstance(reply, ErrorReply):
             rejected = read_rejection(reply.text, is_login(command))
-            if rejected.error is None or command not in (ASK_FOR_TAG, ASK_FOR_HEARTBEATS, ASK_FOR_LEASES):
+            if rejected.error is None or command not in self._optional:
                 return rejected
             self.dialect.needs_login = demands_login(reply)
             return LoginDemanded() if self.dialect.needs_login else HandshakeReply()
@@ -162,7 +166,7 @@ class Connection:
             text = self.decode(reply)
             self.dialect.heartbeat = text if isinstance(text, bytes) else b""
             return HandshakeReply()
-        return HandshakeReply() if command == ASK_FOR_LEASES else Restored(reply)
+        return Restored(reply)
 
     # ------------------------------------------------------------------ sending
 

@@ -11,13 +11,22 @@ from typing import Final
 
 from balsadb.client.core.call import Call
 from balsadb.client.core.cluster.hello import ShardRow, read_addresses
-from balsadb.client.core.connection.events import Cause, Event, Goodbye, Heartbeat, Refusal, Rejected
+from balsadb.client.core.connection.events import (
+    Cause,
+    Event,
+    Goodbye,
+    Heartbeat,
+    Position,
+    Refusal,
+    Rejected,
+)
 from balsadb.client.protocol.error_classes import TEMPORARY, ErrorClass, judge, judge_tagged, may_be_a_refusal
 from balsadb.errors import AuthenticationError, CommandError
 from balsadb.kv.protocol.errors import CROSS_SLOT
 from balsadb.kv.protocol.reply import ErrorReply
 
 _GOODBYE: Final = b"BYE "
+_POSITION: Final = b"POSITION "
 _REDIRECT: Final = re.compile(rb"ELSEWHERE database (\d{1,2}) is in shard (\S+) at (\S*);")
 _NOT_EXECUTED: Final = frozenset((ErrorClass.ANSWERED, ErrorClass.REFUSED, ErrorClass.NOT_LOGGED_IN))
 
@@ -47,6 +56,8 @@ class Dialect:
         if not (self.tag and error.text.startswith(self.tag)):
             return error
         text = error.text[len(self.tag) :]
+        if text.startswith(_POSITION):
+            return Position(text[len(_POSITION) :])
         if not text.startswith(_GOODBYE):
             return ErrorReply(text, by_node=True)
         why = text[len(_GOODBYE) :]

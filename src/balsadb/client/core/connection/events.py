@@ -62,6 +62,13 @@ class Heartbeat(Event):
     """The node is alive, and works on the oldest call."""
 
 
+class Position(Event):
+    """A subscriber has got all its messages up to a position in the log."""
+
+    def __init__(self, text: bytes) -> None:
+        self.text = text
+
+
 class Members(Event):
     """The reply to the core's own query for the members."""
 

@@ -17,6 +17,7 @@ from balsadb.client.core.connection.events import (
     Heartbeat,
     LoggedOut,
     Members,
+    Position,
     Refusal,
     Unexpected,
 )
@@ -237,6 +238,9 @@ class ShardClient:
             return self._beat(connection)
         if isinstance(event, HandshakeReply):
             self.connector.take(connection, event)
+        elif isinstance(event, Position):
+            if self.connections.listener is not None:
+                self.connections.listener.take_position(event.text)
         elif isinstance(event, Members):
             self._take_members(connection, event.hello)
         elif isinstance(event, Goodbye):

@@ -90,11 +90,13 @@ class Connections:
         cursor = self._cursor
         if not ((self.current is None and self.change_shard()) or self.version != cursor.cluster.version):
             return
+        was_aimed = self.version == _NO_VERSION
         self.version = cursor.cluster.version
         for old in self.all:
             if old.history is not None and old.history.is_over:
                 self.close(old, "the cluster was restored or replaced")
-        self.change_shard()
+        if was_aimed or not (self.listens and self.current is not None and self.current.is_open):
+            self.change_shard()  # a listener is sent away by its node, after the last of its messages
         members = cursor.shard.members
         if members and self._context.options.discover:
             cursor.take_members(members)

@@ -19,7 +19,13 @@ from balsadb.client.core.context import Context
 from balsadb.client.core.shard.call_queue import CallQueue
 from balsadb.client.core.shard.connections import Connections
 from balsadb.client.core.shard.retry_rule import RetryRule
-from balsadb.client.protocol.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_LEASES, ASK_FOR_TAG, Handshake
+from balsadb.client.protocol.handshake import (
+    ASK_FOR_HEARTBEATS,
+    ASK_FOR_LEASES,
+    ASK_FOR_POSITIONS,
+    ASK_FOR_TAG,
+    Handshake,
+)
 from balsadb.util.address import format_address
 
 
@@ -53,18 +59,24 @@ class Connector:
             if connection is not in_state or (has_logged_in and not is_idle):
                 self._connections.close(connection, "the connection's state has changed")
             elif has_logged_in:
-                connection.logged_in(self._asks)
+                connection.logged_in(self._all_asks())
 
     def ask_for_shards(self) -> None:
         """Let later handshakes tell all shards, even if they ask for no heartbeats."""
         if ASK_FOR_TAG not in self._asks:
             self._asks = [ASK_FOR_TAG, *self._asks]
 
+    def _all_asks(self) -> list[bytes]:
+        may_subscribe = self._connections.listener is not None and ASK_FOR_HEARTBEATS in self._asks
+        return [*self._asks, ASK_FOR_POSITIONS] if may_subscribe else self._asks
+
     # ------------------------------------------------------------------ the handshake
 
     def connected(self, connection: Connection) -> None:
         """Begin the handshake."""
-        connection.begin_handshake(self.handshake, self._asks)
+        listener = self._connections.listener if connection is self._connections.current else None
+        last = None if listener is None else listener.connected(self._context.now)
+        connection.begin_handshake(self.handshake, self._all_asks(), last)
         self._continue(connection)
 
     def take(self, connection: Connection, event: HandshakeReply) -> None:
@@ -165,7 +177,7 @@ class Connector:
             self.met_tls(connection, is_gone=True)
         else:
             # A proxy or firewall may have cut a working connection, so its server is tried again. A dead one
-            # refuses. One that accepts has dropped a listener, which may have missed messages. But an older
+            # refuses. One that accepts has dropped a listener, as for reading too slowly. But an older
             # node also does that without a word when it is cut off.
             has_listened = self._connections.listens and connection.is_open
             if has_listened and connection.dialect.tag and connection is self._connections.current:

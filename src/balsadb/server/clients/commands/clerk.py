@@ -5,19 +5,28 @@ No user needs a permission for it. `dispatch/transaction.py` handles the subcomm
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from os import urandom
 from typing import Final
 
+from balsadb.kv.protocol.errors import SYNTAX_ERROR
+from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.server.clients.commands.cluster import slot_ranges
+from balsadb.server.clients.commands.pubsub import ADDING, SUBSCRIBING
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.topology import groups
 from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.client_state import ClientState, PositionState
+from balsadb.server.clients.context.replies import word
+from balsadb.server.clients.services.positions import Names, read_position
 
 TAG_BYTES: Final = 8
 
 _WITHOUT_MULTI: Final = ErrorReply(b"ERR CLERK WATCH without MULTI")
+_WITHOUT_HELLO: Final = ErrorReply(b"ERR CLERK POSITIONS without CLERK HELLO")
+_WITHOUT_POSITIONS: Final = ErrorReply(b"ERR CLERK RESUME without CLERK POSITIONS")
 
 
 def _hello(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -39,6 +48,33 @@ def _leave(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     return OK
 
 
+def _positions(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    if not client.tag:
+        return _WITHOUT_HELLO
+    client.position = client.position or PositionState()
+    return OK
+
+
+def begin_resume(client: ClientState, view: NodeView, argv: list[bytes]) -> Callable[[Reply], Reply]:
+    """Begin `CLERK RESUME position [age SUBSCRIBE channel ...]`, and return what follows its read barrier."""
+    position = read_position(argv[2])
+    age_ms, adding = integer(argv[3]) if len(argv) > 3 else 0, argv[4:]
+    name = word(adding[0]) if adding else b""
+    if age_ms is None or (argv[2] and position is None) or (len(argv) > 3 and name not in ADDING):
+        return lambda _: SYNTAX_ERROR
+    positions = view.registry.positions
+    assert client.position is not None
+    positions.pause(client)
+    added: Names = {}
+    if adding and view.registry.may_run(client, adding):
+        kind = ADDING[name]
+        before = {*client.subscribed.get(kind, ())}
+        SUBSCRIBING[name](client, view, adding)
+        added = {kind: {*client.subscribed.get(kind, ())} - before}
+        client.position.unconfirmed = {*added[kind]}
+    return partial(positions.resume, client, position, added, age_ms)
+
+
 CLERK: Final = Container(
     b"CLERK",
     {
@@ -46,6 +82,8 @@ CLERK: Final = Container(
         b"HELLO": _hello,
         b"LEASES": _leases,
         b"LEAVE": _leave,
+        b"POSITIONS": _positions,
+        b"RESUME": lambda *_: _WITHOUT_POSITIONS,
         b"WATCH": lambda *_: _WITHOUT_MULTI,
     },
 )

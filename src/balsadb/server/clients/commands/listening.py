@@ -13,6 +13,7 @@ from typing import Final
 from balsadb.kv.commands.pubsub import SENTINEL_CHANNELS
 from balsadb.kv.protocol.command_slots import CHANNELS_SLOT, MANY_SLOTS, NO_SLOT, joined, slot_of_keys
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.protocol.shard_map import Shard
 from balsadb.kv.state.ownership import Ownership
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.subscriptions import Kind
@@ -58,6 +59,13 @@ def may_listen(client: ClientState, shards: Ownership) -> bool:
         return client.tracking is None and refuse_channels(client, shards, Kind.SHARD, ()) is None
     slots = shards.slots[client.database]
     return slots is None or all(slots.has(name) for name in client.subscribed.get(Kind.SHARD, ()))
+
+
+def shard_of_channels(client: ClientState, shards: Ownership) -> Shard | None:
+    """Return the shard that has the channels of one of our clients, if that is another one."""
+    slot = _slot_of(Kind.SHARD, client.subscribed.get(Kind.SHARD, ()))
+    shard = shards.map.owner(client.database, CHANNELS_SLOT if slot == NO_SLOT else slot)
+    return None if shard is None or shard.key == shards.map.own else shard
 
 
 def _slot_of(kind: Kind, names: Iterable[bytes]) -> int:

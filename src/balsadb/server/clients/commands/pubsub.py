@@ -27,10 +27,9 @@ def _unsubscribe(kind: Kind, client: ClientState, view: NodeView, argv: list[byt
     return MultiReply(view.registry.subscriptions.unsubscribe(client, kind, argv[1:]))
 
 
+ADDING: Final = {b"SUBSCRIBE": Kind.CHANNEL, b"PSUBSCRIBE": Kind.PATTERN, b"SSUBSCRIBE": Kind.SHARD}
 SUBSCRIBING: Final = {
-    b"SUBSCRIBE": partial(_subscribe, Kind.CHANNEL),
-    b"PSUBSCRIBE": partial(_subscribe, Kind.PATTERN),
-    b"SSUBSCRIBE": partial(_subscribe, Kind.SHARD),
+    **{name: partial(_subscribe, kind) for name, kind in ADDING.items()},
     b"UNSUBSCRIBE": partial(_unsubscribe, Kind.CHANNEL),
     b"PUNSUBSCRIBE": partial(_unsubscribe, Kind.PATTERN),
     b"SUNSUBSCRIBE": partial(_unsubscribe, Kind.SHARD),
@@ -39,7 +38,7 @@ SUBSCRIBING: Final = {
 
 def awaits_relay(client: ClientState, view: NodeView, argv: list[bytes]) -> bool:
     """Tell whether one of `SUBSCRIBING` can be confirmed only when another shard knows of it."""
-    kind = {b"SUBSCRIBE": Kind.CHANNEL, b"PSUBSCRIBE": Kind.PATTERN}.get(argv[0].upper())
+    kind = ADDING.get(argv[0].upper())
     return kind is not None and is_relayed(client, view.shards.ownership, kind, argv[1:])
 
 

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from balsadb.server.clients.services.hotkeys import KeyFrequency
     from balsadb.server.clients.services.monitors import Monitors
     from balsadb.server.clients.services.pause import Pause
+    from balsadb.server.clients.services.positions import Positions
     from balsadb.server.clients.services.slow_log import SlowLog
     from balsadb.server.clients.services.subscriber_counts import SubscriberCounts
     from balsadb.server.clients.services.subscriptions import Subscriptions
@@ -148,6 +149,7 @@ class RegistryView(Protocol):
     counts: CommandCounts
     monitors: Monitors
     pause: Pause
+    positions: Positions
     slow_log: SlowLog
     subscribers: SubscriberCounts
     subscriptions: Subscriptions

@@ -57,6 +57,20 @@ class TrackingState:
         return self.mode is Mode.ALL or self.caching is (self.mode is Mode.OPTIN)
 
 
+class PositionState:
+    """What a node knows of a subscriber's position in the log, after CLERK POSITIONS."""
+
+    __slots__ = ("is_resuming", "told", "unconfirmed")
+
+    def __init__(self) -> None:
+        self.told = 0
+        """The highest log index that was sent as a position."""
+        self.is_resuming = False
+        """True while CLERK RESUME waits for this node to catch up. Its reply has the messages until then."""
+        self.unconfirmed: set[bytes] = set()
+        """The subscriptions that CLERK RESUME has made for the SUBSCRIBE that follows it."""
+
+
 class ClientState:
     """The state of one client connection, without its socket.
 
@@ -85,6 +99,7 @@ class ClientState:
         "no_evict",
         "no_touch",
         "opened_ms",
+        "position",
         "queued",
         "readonly",
         "replies",
@@ -143,6 +158,8 @@ class ClientState:
         """Monotonic time at which the connection was accepted."""
         self.subscribed_since: Request | None = None
         """The CLOCK request of the first subscription, whose reply converts `opened_ms` to log time."""
+        self.position: PositionState | None = None
+        """Set by CLERK POSITIONS."""
         self.tracking: TrackingState | None = None
         """The options of CLIENT TRACKING; None while tracking is off."""
         self.monitoring = False
@@ -186,4 +203,5 @@ class ClientState:
         self.no_evict = False
         self.no_touch = False
         self.queued = -1
+        self.position = None
         self.tag = b""

@@ -280,6 +280,8 @@ class Dispatcher:
             group.say(self._state, self._counts, [b"pong", argv[1] if len(argv) > 1 else b""])
         elif command.name in SUBSCRIBING or command.name in (b"QUIT", b"RESET"):
             self._node.take(group, command, argv)
+        elif command.name == b"CLERK" and self._state.position is not None:
+            self._node.take(group, command, argv)  # the end of a subscriber's handshake
         else:
             refusal = ErrorReply(_ONLY_LISTENING % argv[0][:SHOWN_BYTES_MAX].lower())
             self.transactions.refuse(group, refusal, argv)

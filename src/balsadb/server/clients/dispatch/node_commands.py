@@ -20,6 +20,7 @@ from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.protocol.wrappers import OWN_SLOTS, SLOTS_READ
 from balsadb.replica.requests.relayed import AWAIT_SUBSCRIPTIONS
 from balsadb.server.clients.commands import acl, run
+from balsadb.server.clients.commands.clerk import begin_resume
 from balsadb.server.clients.commands.config import logged_form
 from balsadb.server.clients.commands.connection import read_login
 from balsadb.server.clients.commands.pubsub import SUBSCRIBING, awaits_relay, confirm_relayed
@@ -168,7 +169,8 @@ class NodeCommands:
     def _subscribe(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         state = self._state
         if not awaits_relay(state, self._view, argv):
-            self._answer_last(group, command, argv)
+            if not group.answers or group.stands_alone():  # it takes effect after the commands before it
+                self._answer_last(group, command, argv)
         elif group.stands_alone():
             # Subscribe now, and confirm that once the messages of the shard of slot 0 arrive here.
             self._change(group, [AWAIT_SUBSCRIPTIONS])
@@ -177,6 +179,14 @@ class NodeCommands:
             group.then = partial(confirm_relayed, state, self._view, run(state, self._view, argv))
 
     # ---------------------------------------------------------- with the replica
+
+    def _clerk(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
+        """Add a CLERK command. RESUME is answered once this node has applied all that is committed."""
+        if len(argv) < 3 or word(argv[1]) != b"RESUME" or self._state.position is None:
+            self._answer(group, command, argv)
+        elif group.stands_alone():
+            group.add_read([BARRIER])
+            group.then = begin_resume(self._state, self._view, argv)
 
     def _acl(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         subcommand = word(argv[1])
@@ -263,6 +273,7 @@ class NodeCommands:
 _TAKERS: Final[dict[bytes, Callable[[NodeCommands, CommandGroup, Command, list[bytes]], None]]] = {
     b"ACL": NodeCommands._acl,
     b"AUTH": NodeCommands._log_in,
+    b"CLERK": NodeCommands._clerk,
     b"CLIENT": NodeCommands._client,
     b"CONFIG": NodeCommands._config,
     b"HEARTBEAT": NodeCommands._answer_alone,  # heartbeats begin with its reply, so that must not wait

@@ -294,7 +294,7 @@ class ClientConnection(Client):
     def _advance(self) -> None:
         """Dispatch the next command group from the backlog of parsed commands."""
         incoming, flow = self._input, self._flow
-        if self._replies.awaited is not None:
+        if self._replies.holds_back(incoming.backlog[0]):
             flow.pause_reading(self)
             return
         group = (
@@ -374,7 +374,6 @@ class ClientConnection(Client):
 
     def _ask_clock(self) -> None:
         """Hold back the replies that follow until the leader has told its log time (`Subscriptions`)."""
-        # With an order of its own, the request does not wait for the connection's writes.
         request = Request(ConnectionOrder(self), RequestKind.CLOCK, [], (), 1, 0)
         self.state.subscribed_since = request
         self._submit_request(request)
@@ -455,6 +454,7 @@ class ClientConnection(Client):
         if self._replies.may_interject(state.heartbeat):
             transport.write(b"-%b\r\n" % state.heartbeat)
             self._registry.counts.sent(len(state.heartbeat) + 3)
+        self._registry.positions.renew(state)
         if self._replies.has_early_replies:
             self._flush_later()
         return True

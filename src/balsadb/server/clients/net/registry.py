@@ -35,6 +35,7 @@ from balsadb.server.clients.services.acl_log import AclLog
 from balsadb.server.clients.services.hotkeys import KeyFrequency
 from balsadb.server.clients.services.monitors import Monitors
 from balsadb.server.clients.services.pause import Pause
+from balsadb.server.clients.services.positions import Positions
 from balsadb.server.clients.services.read_barrier import ReadBarrier
 from balsadb.server.clients.services.slow_log import SlowLog
 from balsadb.server.clients.services.subscriber_counts import STEP_SECONDS, SubscriberCounts
@@ -105,6 +106,7 @@ class ClientRegistry:
         self._time_due = True
         """True until the first request of a turn has passed the current time to the replica."""
         self.subscriptions = Subscriptions(self._push, self._may_hear, self.replica.listen)
+        self.positions = Positions(self.subscriptions, self.replica, self._push)
         self.subscribers = SubscriberCounts(
             self.subscriptions, self.replica.view.id, self.replica.boot, self._counting_peers, self._report
         )

@@ -10,9 +10,10 @@ from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.requests.request import Request, RequestKind
 from balsadb.resp.encode import encode_pieces, encode_short
+from balsadb.server.clients.commands.pubsub import SUBSCRIBING
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.lifted_errors import with_hint, with_hints
-from balsadb.server.clients.context.replies import tagged
+from balsadb.server.clients.context.replies import tagged, word
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.clients.dispatch.transaction import QUEUED_COMMANDS_MAX
 from balsadb.server.telemetry.counters import CommandCounts
@@ -109,6 +110,10 @@ class ReplyQueue:
         """Whether the first request is unfinished, but has replies that `take` would return."""
         head = self.items[0] if self.items else None
         return isinstance(head, Request) and len(_early_replies(head)) > self._cursor
+
+    def holds_back(self, argv: list[bytes]) -> bool:
+        """Tell whether a command must wait for a request in flight. One that subscribes waits for all."""
+        return self.awaited is not None or (self.unanswered > 0 and word(argv[0]) in SUBSCRIBING)
 
     def add_leading(self, literals: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
         """Queue a command group's `literals` that precede its first reply from the replica; return the rest.

@@ -84,6 +84,10 @@ class Subscriptions:
         """The kind and name of each subscription whose count has changed since `SubscriberCounts` looked."""
         self.on_change: Callable[[ClientState, Kind, bytes, bool], None] = lambda *_: None
         """Called with True when a client subscribes, and with False when that ends."""
+        self.tell_position: Callable[[ClientState], None] = lambda _: None
+        """Called for a client that has asked for its positions, once it has all messages so far."""
+        self._untold: dict[ClientState, None] = {}
+        """The clients for which that is due."""
         self.crossings: Crossings = {}
         """When a message last went from one database to a subscriber in another."""
         self.held: dict[ClientState, tuple[int, deque[tuple[Publication, bytes]]]] = {}
@@ -96,6 +100,7 @@ class Subscriptions:
     def subscribe(self, client: ClientState, kind: Kind, names: Iterable[bytes]) -> list[Reply]:
         """Subscribe a client to channels or patterns; return a reply for each."""
         replies: list[Reply] = []
+        unconfirmed = set() if client.position is None else client.position.unconfirmed
         for name in names:
             if self.refusal is not None:
                 replies.append(self.refusal)
@@ -119,7 +124,12 @@ class Subscriptions:
             self.changed[int(kind), name] = None
             self.on_change(client, kind, name, True)
             self._listen(True)
-            replies.append(Push([WORDS[kind][0], name, count(client, kind)]))
+            unconfirmed.discard(name)
+            replies.append(Push([WORDS[kind][0], name, count(client, kind) - len(unconfirmed)]))
+        if client.position is not None:
+            if client.subscribed_since is None:
+                self.held.setdefault(client, (0, deque()))  # its first position depends on the answer
+            self.tell_position(client)
         return replies
 
     def unsubscribe(self, client: ClientState, kind: Kind, names: Sequence[bytes]) -> list[Reply]:
@@ -160,7 +170,7 @@ class Subscriptions:
     def publish(self, messages: Iterable[Publication]) -> None:
         """Deliver published messages to this node's subscribers, and count each message's receivers."""
         if self.held:
-            self.release()
+            self._deliver_held()
         for message in messages:
             kind = Kind.SHARD if message.shard else Kind.CHANNEL
             if listeners := self._listeners(kind, message.channel, message):
@@ -173,6 +183,8 @@ class Subscriptions:
                     listeners = self._listeners(Kind.PATTERN, pattern, message)
                     self._send(listeners, [b"pmessage", pattern, message.channel, message.content], message)
                     message.receivers += len(listeners)
+        if self._untold:
+            self._tell_positions()
 
     def pass_on(
         self, clients: list[ClientState], kind: Kind, name: bytes, channel: bytes, content: bytes
@@ -198,6 +210,11 @@ class Subscriptions:
     def _send(self, clients: Iterable[ClientState], items: list[Reply], message: Publication) -> None:
         encoded: dict[bool, bytes] = {}
         for client in clients:
+            position = client.position
+            if position is not None:
+                if position.is_resuming:
+                    continue
+                self._untold[client] = None
             data = encoded.get(client.resp3)
             if data is None:
                 data = encoded[client.resp3] = encode_reply(Push(items), client.resp3)
@@ -216,12 +233,23 @@ class Subscriptions:
 
     def release(self) -> None:
         """Deliver the held messages of the clients whose first subscription has got its answer."""
+        self._deliver_held()
+        self._tell_positions()
+
+    def _deliver_held(self) -> None:
         for client in list(self.held):
             since = client.subscribed_since
             if client in self.held and (since is None or since.replies is not None):
                 for message, data in self.held.pop(client)[1]:
                     if _is_new(client, message):
                         self._deliver(client, data)
+                if client.position is not None:
+                    self._untold[client] = None
+
+    def _tell_positions(self) -> None:
+        clients, self._untold = self._untold, {}
+        for client in clients:
+            self.tell_position(client)
 
     # ------------------------------------------------------------------ PUBSUB
 
@@ -238,14 +266,23 @@ class Subscriptions:
         return len(self._clients[kind].get(name, ()))
 
 
-def _is_new(client: ClientState, message: Publication) -> bool:
-    """Tell whether a message may have been published after a client has connected."""
+def opened_at(client: ClientState) -> tuple[int, int]:
+    """Return the read index of a client's first subscription, and the log time at which it has connected.
+
+    Both are 0 until the leader has answered.
+    """
     since = client.subscribed_since
     answer = None if since is None or since.replies is None else since.replies[0]
-    if not message.index or not isinstance(answer, list):
-        return True
+    if not isinstance(answer, list):
+        return 0, 0
     read_index, ahead_ms = cast("list[int]", answer)
-    return message.index > read_index or message.time_ms >= client.opened_ms + ahead_ms
+    return read_index, client.opened_ms + ahead_ms
+
+
+def _is_new(client: ClientState, message: Publication) -> bool:
+    """Tell whether a message may have been published after a client has connected."""
+    read_index, opened_ms = opened_at(client)
+    return not 0 < message.index <= read_index or message.time_ms >= opened_ms
 
 
 def count(client: ClientState, kind: Kind) -> int:

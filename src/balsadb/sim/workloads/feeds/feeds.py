@@ -10,6 +10,7 @@ from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.watched import WatchedMachine
 from balsadb.sim.workloads.feeds.book import Book
 from balsadb.sim.workloads.feeds.listeners import Listeners
+from balsadb.sim.workloads.feeds.movers import Mover
 from balsadb.sim.workloads.feeds.sleeper import Sleeper
 from balsadb.sim.workloads.feeds.waiters import Deliveries, Waiter
 from balsadb.sim.workloads.feeds.watchers import Watcher
@@ -19,8 +20,9 @@ from balsadb.sim.workloads.visitor import Visitor
 WAITERS: Final = 3
 WATCHERS: Final = 2
 WRITERS: Final = 2
+MOVERS: Final = 2
 HISTORY_BYTES: Final = (HISTORY_BYTES_MAX, 40_000)
-"""Choices for the size of the nodes' CHANGES history: enough for a whole run, or for only a few changes."""
+"""Choices for the size of the nodes' histories of changes and messages: enough for a run, or for a few."""
 
 
 class Feeds:
@@ -28,7 +30,7 @@ class Feeds:
 
     def __init__(self, world: WorldView, seed: int, first: int) -> None:
         rng = random.Random(f"feeds of {seed}")
-        numbers = iter(range(first, first + WAITERS + WATCHERS + WRITERS + 1))
+        numbers = iter(range(first, first + WAITERS + WATCHERS + WRITERS + MOVERS + 1))
 
         def fork() -> random.Random:
             return random.Random(rng.getrandbits(64))
@@ -45,11 +47,14 @@ class Feeds:
         self.clients: list[Visitor] = [*others, self.listeners]
         for _ in range(WRITERS):
             self.clients.append(Writer(world, next(numbers), fork(), book, self.listeners, others))
+        self.movers = [Mover(world, next(numbers), fork(), book, self.listeners) for _ in range(MOVERS)]
+        self.clients += self.movers
 
     def started(self, server: ServerView) -> None:
-        """Limit the CHANGES history of a process that has just started, and connect subscribers to it."""
+        """Limit the histories of a process that has just started, and connect subscribers to it."""
         assert server.replica is not None
         machine = server.replica.machine
         assert isinstance(machine, WatchedMachine)
         machine.limit_history(self._history_bytes_max)
+        server.replica.messages.bytes_max = self._history_bytes_max // 8
         self.listeners.started(server)

@@ -40,6 +40,11 @@ def name_element(number: int) -> bytes:
     return b"%b%d" % (_MARK, number)
 
 
+def number_of(value: bytes) -> int:
+    """Return the number of a value that `name_element` has made; 0 for any other."""
+    return int(value[len(_MARK) :]) if value.startswith(_MARK) else 0
+
+
 def elements_in(reply: Reply) -> Iterator[bytes]:
     """Yield the values in a reply that were made by `name_element`."""
     if isinstance(reply, bytes):

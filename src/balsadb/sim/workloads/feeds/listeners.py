@@ -14,6 +14,7 @@ from balsadb.raft.types import Index, NodeId
 from balsadb.resp.decode import ReplyParser
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.subscriptions import Kind, Subscriptions
+from balsadb.sim.env.client_port import ClientPort
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.views import ServerView, WorldView
 from balsadb.sim.workloads.feeds.book import Book
@@ -53,9 +54,14 @@ class Listener:
 
     def concerns(self, message: Publication) -> bool:
         """Return whether a message matches the subscription."""
-        if message.shard or self.kind is Kind.SHARD:
-            return message.shard and self.kind is Kind.SHARD and message.channel == self.name
-        return self.kind is Kind.PATTERN or message.channel == self.name
+        return concerns(self.kind, self.name, message)
+
+
+def concerns(kind: Kind, name: bytes, message: Publication) -> bool:
+    """Return whether a message matches one of the `WANTED` subscriptions."""
+    if message.shard or kind is Kind.SHARD:
+        return message.shard and kind is Kind.SHARD and message.channel == name
+    return kind is Kind.PATTERN or message.channel == name
 
 
 class Listeners(Visitor):
@@ -70,6 +76,8 @@ class Listeners(Visitor):
         self._listeners: dict[int, Listener] = {}
         """The subscribers, by client id."""
         self._count = 0
+        self._ports: dict[NodeId, list[ClientPort]] = {}
+        """The connections of `movers.py`."""
 
     def begin(self) -> None:
         """Do nothing: subscribers connect when a process starts."""
@@ -96,6 +104,10 @@ class Listeners(Visitor):
         self._listeners[client.id] = Listener(client, server.id, kind, name, known, place)
         self._subscriptions[server.id].subscribe(client, kind, [name])
 
+    def add_port(self, server: NodeId, port: ClientPort) -> None:
+        """Deliver a node's messages to a connection too."""
+        self._ports.setdefault(server, []).append(port)
+
     def at(self, server: NodeId) -> list[Listener]:
         """Return the subscribers of a node."""
         return [listener for listener in self._listeners.values() if listener.server == server]
@@ -103,6 +115,8 @@ class Listeners(Visitor):
     def published(self, server: ServerView, messages: Sequence[Publication]) -> None:
         """Deliver messages to a node's subscribers, and check that none is missing."""
         self._subscriptions[server.id].publish(messages)
+        for port in self._ports.get(server.id, ()):
+            port.registry.publish(messages)
         for listener in self.at(server.id):
             self._check_heard(server, listener)
 
@@ -134,6 +148,8 @@ class Listeners(Visitor):
 
     def missed(self, server: ServerView) -> None:
         """Disconnect the subscribers of a node that missed messages, and let them subscribe again."""
+        for port in self._ports.get(server.id, ()):
+            port.drop_subscriber()
         for listener in self.at(server.id):
             self._subscriptions[server.id].forget(listener.client)
             del self._listeners[listener.client.id]
@@ -141,6 +157,7 @@ class Listeners(Visitor):
 
     def disconnected(self, server: NodeId) -> None:
         """Forget the subscribers of a process that has ended."""
+        self._ports.pop(server, None)
         self._listeners = {number: one for number, one in self._listeners.items() if one.server != server}
 
     def finish(self) -> None:
