@@ -137,11 +137,14 @@ class Execution:
             observed.stopwatch.begin()
         if askers or reads:
             self._callers.begin(askers)
-        for slot, argv in reads:
+        for number, (slot, argv) in enumerate(reads):
             position = self._run_to(commands, position, min(slot, len(commands)), replies)
             if slot > self.stop < len(commands):
                 break
+            noted = len(observed.reads)
             replies.append(self._read(argv))
+            if len(observed.reads) > noted:  # a position would not tell whose read is between two requests
+                observed.reads[noted:] = [(-1 - number, key) for _, key in observed.reads[noted:]]
         if askers:
             self._run_to(commands, position, len(commands), replies)
             self._callers.leave()

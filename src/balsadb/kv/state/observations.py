@@ -174,7 +174,8 @@ class Observations:
         self.changes: Changes = {}
         """The recorded key changes, in the order of each key's first change."""
         self.reads: list[tuple[int, bytes]] = []
-        """Keys that scripts have read while client tracking is on, each with the script's batch position."""
+        """Keys that scripts have read while client tracking is on, each with the script's batch position.
+        The reads that are interleaved with an entry have the numbers -1, -2 and so on instead."""
         self.database_replaced = False
         """True if a database was flushed or swapped, so that any key may have changed."""
         self.messages: list[Publication] = []

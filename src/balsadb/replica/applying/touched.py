@@ -38,10 +38,14 @@ def touched_by(changes: Changes, index: Index, payload: Payload | None) -> list[
 
 def note_reads(reads: list[tuple[int, bytes]], payload: Payload) -> None:
     """Record in each request of `payload` the keys that its scripts read."""
-    requests, ends = _request_ends(payload)
+    ends, read_ends = payload.ends(), payload.read_ends()
+    keys: dict[int, list[bytes]] = {}
     for position, key in reads:
-        request = requests[bisect_right(ends, position)]
-        request.seen_keys = [*request.seen_keys, key]
+        place = bisect_right(ends, position) if position >= 0 else bisect_right(read_ends, -1 - position)
+        keys.setdefault(place, []).append(key)
+    for place, some in keys.items():
+        request = payload.requests[place]
+        request.seen_keys = [*request.seen_keys, *some]
 
 
 def _request_ends(payload: Payload | None) -> tuple[list[Request], list[int]]:

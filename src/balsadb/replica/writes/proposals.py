@@ -71,6 +71,13 @@ class Payload:
         """Return, for each request, the position in the entry just past its last command."""
         return list(accumulate([_count_left(request) for request in self.requests]))
 
+    def read_ends(self) -> list[int]:
+        """Return, for each request, the position in `reads` just past its last read."""
+        counts = [
+            len(one.reads) - (0 if one.progress is None else one.progress.reads) for one in self.requests
+        ]
+        return list(accumulate(counts))
+
 
 def _count_left(request: Request) -> int:
     """Return how many of a request's commands have not run yet."""
