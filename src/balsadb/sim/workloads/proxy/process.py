@@ -53,7 +53,9 @@ class ProxyProcess:
         self.book = Book()
         self._world = world
         self._rng = rng
-        timeout = rng.choice(PATIENT_SECONDS if plan.flawless else TIMEOUT_SECONDS)
+        timeouts = PATIENT_SECONDS if plan.flawless else TIMEOUT_SECONDS
+        needs_timeout = plan.old_ports or plan.untagged_ports  # or the applications could run no scripts
+        timeout = rng.choice([one for one in timeouts if one < inf or not needs_timeout])
         self.proxy = SimulatedProxy(world, plan, rng, draw_addresses(world, rng), timeout, world.note)
         self._applications: list[Application] = []
         for number in range(FIRST_NUMBER, FIRST_NUMBER + APPLICATIONS):
