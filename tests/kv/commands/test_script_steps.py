@@ -4,6 +4,7 @@
 `steps/level_5.txt` those of the commands that 0.5.0 has added. The numbers of a released level never change.
 Level 5 also has those of level 4, and runs the two commands that it refused. Later levels have those of 5,
 except in the commands of search: `steps/level_6.txt` has the numbers of 0.6.0 for the cases of level 5.
+`steps/level_8.txt` has the cases that level 8 has changed.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from balsadb.kv.commands.scripting import DIRECT
-from balsadb.kv.protocol.features import AGREED, LENIENT, NEWEST, ROBUST, TRANSPARENT, TYPES
+from balsadb.kv.protocol.features import AGREED, LENIENT, LEVEL_8, NEWEST, ROBUST, TRANSPARENT, TYPES
 from balsadb.kv.types import btree
 from kv.script_steps import Meter, measure_again
 
@@ -22,7 +23,10 @@ STEPS = Path(__file__).parents[1] / "steps"
 
 
 def golden(level: int) -> list[str]:
-    return (STEPS / f"level_{min(level, ROBUST)}.txt").read_text().splitlines()
+    lines = (STEPS / f"level_{min(level, ROBUST)}.txt").read_text().splitlines()
+    changed = (STEPS / "level_8.txt").read_text().splitlines() if level >= LEVEL_8 else []
+    by_case = {line.split(maxsplit=3)[3]: line for line in changed}
+    return [by_case.get(line.split(maxsplit=3)[3], line) for line in lines]
 
 
 def added(level: int) -> list[str]:
