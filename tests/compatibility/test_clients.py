@@ -145,3 +145,20 @@ def test_todays_clients_and_proxy_work_with_a_node_of_the_release(version, tmp_p
             expected = converse(port, commands, True)
             assert converse(proxy.port, commands, True) == expected, name
             assert converse(proxy.port, commands, False) == expected, name
+
+
+@pytest.mark.extra
+def test_a_subscriber_that_leaves_a_node_of_0_7_0_is_disconnected(tmp_path):
+    with (
+        LocalCluster(1, command=serve_of(sources("0.7.0", tmp_path))) as cluster,
+        Redis(host=cluster.servers[0]) as client,
+        client.pubsub() as messages,
+    ):
+        messages.subscribe("news")
+        assert messages.get_message(timeout=30)["type"] == "subscribe"
+        client.publish("news", "heard")
+        assert messages.get_message(timeout=30)["data"] == b"heard"
+        messages.connection._shut_down()
+        client.publish("news", "missed")
+        with pytest.raises(redis.ConnectionError):
+            messages.get_message(timeout=30)
