@@ -124,7 +124,7 @@ for module in pkgutil.walk_packages(balsadb.__path__, "balsadb."):
     try:
         importlib.import_module(module.name)
     except ModuleNotFoundError as error:
-        assert error.name == "django" or str(error).startswith("balsadb.redis needs redis-py: ")
+        assert error.name in ("django", "asgiref") or str(error).startswith("balsadb.redis needs redis-py: ")
 try:
     balsadb.testing.LocalCluster()
 except balsadb.UsageError as error:

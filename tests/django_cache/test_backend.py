@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import inspect
 import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 import redis
@@ -74,7 +76,10 @@ def test_equal_settings_share_a_client_until_a_test_overrides_them(make_cache):
     from django.core.signals import setting_changed
 
     def client(database=1, **options):
-        return make_cache(f"balsadb://db1/{database}", **options)._cache.get_client()
+        backends.append(backend := make_cache(f"balsadb://db1/{database}", **options))
+        return backend._cache.get_client()
+
+    backends = []
 
     with ThreadPoolExecutor(8) as threads:
         first, *others = threads.map(lambda _: client(), range(8))
@@ -83,6 +88,24 @@ def test_equal_settings_share_a_client_until_a_test_overrides_them(make_cache):
     assert first is not client(socket_timeout=3)
     setting_changed.send(None, setting="CACHES", value={}, enter=True)
     assert first is not client()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_in_settings", [False, True])
+def test_a_dropped_backend_closes_its_connections_unless_django_makes_it_again(
+    make_cache, monkeypatch, is_in_settings
+):
+    with LocalCluster(nodes=1) as cluster, Redis(cluster.servers[0]) as observer:
+        location = f"balsadb://{cluster.servers[0]}/1"
+        caches = {"default": {"LOCATION": location}} if is_in_settings else {}
+        monkeypatch.setattr(
+            "balsadb.django.backend.settings", SimpleNamespace(configured=True, CACHES=caches)
+        )
+        make_cache(location).set("key", 1)
+        gc.collect()
+        wait_until(
+            lambda: sum(client["db"] == "1" for client in observer.client_list()) == is_in_settings, 30
+        )
 
 
 @pytest.mark.slow

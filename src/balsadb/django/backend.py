@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
+import weakref
 from collections.abc import Callable, Coroutine, Sequence
 from functools import cached_property
 from typing import Any
 
 from asgiref.sync import sync_to_async
+from django.conf import settings
 from django.core.cache.backends.redis import RedisCache
 from django.core.signals import setting_changed
 
@@ -14,8 +17,10 @@ from balsadb.django.client import CacheClient
 from balsadb.django.options import read_location
 from balsadb.django.session_keys import SessionKey, is_of_session
 
-_clients: list[tuple[object, CacheClient]] = []
+_clients: list[tuple[object, weakref.ref[CacheClient]]] = []
 """This process's clients, each with the settings that it was made from, which may not be hashable."""
+_kept: set[CacheClient] = set()
+"""Those of `CACHES`, whose backends Django may drop after each request. Others end with their backends."""
 
 
 def _twin_of(name: str) -> Callable[..., Coroutine[Any, Any, Any]]:
@@ -55,16 +60,33 @@ class Cache(RedisCache):
     def _cache(self) -> CacheClient:
         wanted = self._class, self._servers, dict(self._options)
         while True:  # of the clients that threads add at the same time, all use the first
-            for settings, client in _clients:
-                if settings == wanted:
+            for made_from, reference in _clients.copy():
+                if made_from == wanted and (client := reference()) is not None:
+                    if self._is_in_settings():
+                        _kept.add(client)
                     return client
-            _clients.append((wanted, self._class([read_location(self._servers)], **self._options)))
+            new = self._class([read_location(self._servers)], **self._options)
+            _clients.append((wanted, weakref.ref(new, _remove)))
+
+    def _is_in_settings(self) -> bool:
+        places = [one.get("LOCATION", "") for one in settings.CACHES.values()] if settings.configured else []
+        return any(self._servers == ([place] if isinstance(place, str) else list(place)) for place in places)
+
+
+def _remove(dead: weakref.ref[CacheClient]) -> None:
+    for entry in _clients.copy():
+        if entry[1] is dead:
+            with contextlib.suppress(ValueError):
+                _clients.remove(entry)
 
 
 def _forget_clients(setting: str, **_: Any) -> None:
     """Close the connections when a test overrides the caches. Django may never free the old backends."""
-    while setting == "CACHES" and _clients:
-        _clients.pop()[1].disconnect()
+    if setting == "CACHES":
+        while _clients:
+            if (client := _clients.pop()[1]()) is not None:
+                client.disconnect()
+        _kept.clear()
 
 
 setting_changed.connect(_forget_clients)
