@@ -134,7 +134,13 @@ def let_pass(client, seconds):
     wait_until(lambda: not client.exists("timer"))
 
 
-def test_a_subscriber_whose_messages_are_gone_is_disconnected(gated):
+@pytest.mark.parametrize("pings", [False, True])
+def test_a_subscriber_whose_messages_are_gone_is_disconnected(gated, pings):
+    def read(subscriber):
+        if pings:
+            subscriber.ping()
+        heard(subscriber, 1)
+
     gate, direct = gated
     with subscribers([gate.address]) as everyone:
         subscribe(everyone, direct)
@@ -144,7 +150,7 @@ def test_a_subscriber_whose_messages_are_gone_is_disconnected(gated):
             direct.publish("news", "after the gap")
         for subscriber in everyone:
             with pytest.raises(redis.ConnectionError):
-                heard(subscriber, 1)
+                read(subscriber)
 
 
 def test_a_quiet_subscriber_outlasts_any_amount_of_other_messages(gated):

@@ -249,3 +249,38 @@ def test_a_command_larger_than_the_socket_buffers_leaves_a_frozen_node(cluster, 
             began = time.monotonic()
             assert client.append("large", bytes(12 << 20)) == 12 << 20
             assert time.monotonic() - began < 50  # it has not waited for the timeout
+
+
+def test_a_pubsub_that_has_lost_its_connection_subscribes_to_all_its_channels_again(url):
+    with Redis.from_url(url) as client, client.pubsub() as messages:
+        messages.subscribe("old")
+        assert len(kinds(messages, 1)) == 1
+        messages.connection.disconnect()
+        messages.subscribe("new")
+        assert kinds(messages, 2) == [("subscribe", b"old", 1), ("subscribe", b"new", 2)]
+
+
+@pytest.mark.extra
+def test_a_cancelled_read_does_not_hide_the_end_of_a_subscription():
+    """redis-py connects again before it raises the error, and the program's deadline passes meanwhile."""
+
+    async def read_with_deadlines(messages):
+        for _ in range(300):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(0.1):
+                    await messages.get_message(timeout=None)
+
+    async def listen(cluster):
+        async with (
+            twin.Redis(host=cluster.servers[0], socket_timeout=3) as client,
+            client.pubsub() as messages,
+        ):
+            await messages.subscribe("news")
+            await messages.get_message(timeout=20)
+            cluster.pause(1)
+            with pytest.raises(NotApplied):
+                await read_with_deadlines(messages)
+            cluster.resume(1)
+
+    with LocalCluster(1) as cluster:
+        asyncio.run(listen(cluster))

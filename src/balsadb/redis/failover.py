@@ -68,6 +68,8 @@ class Conversation:
         """Gets the messages of CLIENT TRACKING, which are otherwise skipped, as redis-py does."""
         self._reader = 0  # the thread that does the I/O; 0 if none does
         self._connecting = 0.0  # the part of the next call's timeout that `connect` has taken
+        self._loss: Exception | None = None  # why a subscription has ended, while redis-py connects again
+        self._unseen: Exception | None = None  # such an error that a cancellation has kept from the program
         self._left_at = monotonic()  # when control last returned to the application
         self.driver = Driver(setup, owner, self._advance)
         self._start(owner._initial_state())
@@ -190,7 +192,9 @@ class Conversation:
         return self.driver.core.status.is_spread and not self._owner._connect_callbacks
 
     async def connect(self) -> None:
-        """Connect to a server."""
+        """Connect to a server. A `PubSub` does so before it raises an error, which must not get lost."""
+        self._raise_unseen()
+        self._unseen, self._loss = self._loss, None  # until this method ends without a cancellation
         self.leave_direct_path()
         core = self.driver.core
         began_at = monotonic()
@@ -201,9 +205,16 @@ class Conversation:
             core.abandon(call)
         if call.error is not None and not (call.refusal and isinstance(call.error, CommandError)):
             await self.end("no server was reached")
+            self._unseen = None
             raise self._translate(call.error)
         await self._until(self._is_sent)  # redis-py's `PubSub` may have subscribed again
+        self._unseen = None
         self._connecting = monotonic() - began_at
+
+    def _raise_unseen(self) -> None:
+        unseen, self._unseen = self._unseen, None
+        if unseen is not None and self._owner._connect_callbacks:  # else its `PubSub` is closed
+            raise unseen
 
     async def send(self, commands: list[list[bytes]]) -> None:
         """Send commands, and return when all have been sent.
@@ -216,6 +227,8 @@ class Conversation:
             self.leave_direct_path()
         if self._commands.has_ended and self._commands.is_idle and not (self._inbox or self.is_listening):
             await self.end("the connection has ended")  # such as after QUIT
+        if self._owner._connect_callbacks and not self._reader and self.needs_server():
+            await self.connect()  # a `PubSub` first subscribes to its other channels again
         self._catch_up()
         with self.driver.lock:
             self._enqueue(commands)
@@ -260,6 +273,9 @@ class Conversation:
         """Wait for a reply or message, and tell whether there is one. A `subscriber` may wait unasked."""
         if self.direct is not None:
             self.leave_direct_path()
+        if subscriber and self._unseen is not None:
+            self._loss = self._unseen  # the `PubSub` connects again for this error too
+            self._raise_unseen()
         if subscriber and not self.is_awaited:
             self.is_listening = True
         if not self._inbox:
@@ -288,6 +304,7 @@ class Conversation:
     async def _raise_or_repeat(self) -> None:
         """Handle commands that get no reply. An RQ worker writes its records again in a restored cluster."""
         error = self._failure()
+        self._loss = error if self.is_listening else None
         commands = self._unanswered
         call = self._policy.failed
         watches = bool(self._commands.state.watched)
@@ -306,6 +323,10 @@ class Conversation:
         """Return the reason why no reply is to come."""
         commands = self._commands
         call = self._policy.failed
+        if commands.was_not_resumed:
+            return redis.ConnectionError(
+                "no node could resume this subscription, which may have missed messages"
+            )
         if call is None or call.error is None:
             if self._gives_up_at < inf:
                 return self._translate(NoServer(self.driver.core.status.describe_servers()))

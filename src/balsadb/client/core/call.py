@@ -63,8 +63,8 @@ class Listener(Protocol):
         """Note that a node which still serves has closed the connection, by CLIENT KILL if `killed`."""
         ...
 
-    def shut_out(self) -> None:
-        """Note that the servers reject the handshake."""
+    def shut_out(self, is_not_kept: bool) -> None:
+        """Note that the servers reject the handshake; with `is_not_kept`, because they lack its messages."""
         ...
 
 

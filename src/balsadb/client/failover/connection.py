@@ -57,6 +57,8 @@ class FailoverConnection:
         self.core = policy.core
         self.state = state
         self.policy = policy
+        self.was_not_resumed = False
+        """Set when a subscriber has ended because no node has its messages."""
         self.pushed_bytes = 0
         """Total size of the messages received."""
         self.replies = Replies(state)
@@ -195,6 +197,7 @@ class FailoverConnection:
     def connected(self, now: float) -> Resumption | None:
         """Let a subscriber resume at its position. End one that has none, since it would miss messages."""
         if self._position.is_lost:
+            self.was_not_resumed = True
             self._hang_up()
         return self._position.resumption(now)
 
@@ -230,8 +233,11 @@ class FailoverConnection:
         self.close()
         return []
 
-    def shut_out(self) -> None:
+    def shut_out(self, is_not_kept: bool) -> None:
         """End a client whose state no node accepts any longer, for example after its user was deleted."""
+        self.was_not_resumed = is_not_kept
+        for pending in self.replies.due if is_not_kept else ():
+            pending.divert(self._close_at)  # as on Redis, a subscriber loses its connection without a word
         self.drop_queued()
 
     # ------------------------------------------------------------------ CLIENT ID

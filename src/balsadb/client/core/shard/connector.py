@@ -138,11 +138,12 @@ class Connector:
         are_few = self._cursor.shard.is_minority(frozenset(rejections))
         if not rejections or (are_few and not self._context.options.fail_fast):
             return False
-        self._rule.shut_out(next(iter(rejections.values())))
+        error = next(iter(rejections.values()))
+        self._rule.shut_out(error)
         rejections.clear()
         self.was_shut_out = True
         if self._connections.listener is not None:
-            self._connections.listener.shut_out()
+            self._connections.listener.shut_out(error.code == "COMPACTED")
         return True
 
     def _fail_fast(self) -> bool:
