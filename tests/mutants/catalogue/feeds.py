@@ -72,8 +72,8 @@ FEED_BUGS = (
         40,
         (
             "server.clients.services.subscriptions:Subscriptions.publish",
-            "for message in messages:",
-            "for message in reversed(messages):",
+            "FanOut(messages,",
+            "FanOut(reversed(messages),",
         ),
         focus=FEEDS,
     ),

@@ -6,6 +6,7 @@ import pytest
 
 from balsadb.kv.protocol.reply import Publication
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
+from balsadb.resp.decode import ReplyParser
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.subscriptions import HELD_BYTES_MAX, Kind, Subscriptions
 from server.client_rig import Rig
@@ -16,7 +17,9 @@ class Subscriber:
 
     def __init__(self) -> None:
         self.heard = []
-        self.subscriptions = Subscriptions(lambda _, data: self.heard.append(int(data.split()[-1])))
+        self.subscriptions = Subscriptions(
+            lambda _, data: self.heard.extend(int(one[-1]) for one in ReplyParser().feed(data))
+        )
         client = ClientState(1)
         client.opened_ms = 100
         client.subscribed_since = self.request = Request(ConnectionOrder(), RequestKind.CLOCK, [], (), 1, 0)

@@ -197,16 +197,20 @@ class SubscriberCounts:
 
     def count_receivers(self, messages: Iterable[Publication]) -> None:
         """Add the other nodes' subscribers to the receivers of published messages."""
+        counts: dict[bytes, int] = {}
         for message in messages:
+            channel = message.channel
             if not message.is_counted:
                 continue
             if message.shard:
-                message.receivers += self._totals[Kind.SHARD].get(message.channel, 0)
+                message.receivers += self._totals[Kind.SHARD].get(channel, 0)
                 continue
-            message.receivers += self._totals[Kind.CHANNEL].get(message.channel, 0)
-            for pattern, glob in self._globs.items():
-                if glob.matches(message.channel):
-                    message.receivers += self._totals[Kind.PATTERN][pattern]
+            if channel not in counts:
+                counts[channel] = self._totals[Kind.CHANNEL].get(channel, 0)
+                for pattern, glob in self._globs.items():
+                    if glob.matches(channel):
+                        counts[channel] += self._totals[Kind.PATTERN][pattern]
+            message.receivers += counts[channel]
 
     def names(self, kind: Kind) -> Collection[bytes]:
         """Return the channels or patterns that have subscribers on any node."""

@@ -26,6 +26,7 @@ from balsadb.kv.protocol.reply import ErrorReply, Publication, Push, Reply
 from balsadb.kv.state.ownership import Crossings
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.services.fan_out import FanOut
 
 CHANNELS_MAX: Final = 65_536
 """Limit on the channels and patterns of one client."""
@@ -167,22 +168,26 @@ class Subscriptions:
             if not any(self._clients.values()):
                 self._listen(False)
 
-    def publish(self, messages: Iterable[Publication]) -> None:
+    def publish(self, messages: Sequence[Publication]) -> None:
         """Deliver published messages to this node's subscribers, and count each message's receivers."""
         if self.held:
             self._deliver_held()
-        for message in messages:
-            kind = Kind.SHARD if message.shard else Kind.CHANNEL
-            if listeners := self._listeners(kind, message.channel, message):
-                self._send(listeners, [WORDS[kind][2], message.channel, message.content], message)
-                message.receivers += len(listeners)
-            if message.shard:
-                continue
-            for pattern, glob in list(self._globs.items()):
-                if glob.matches(message.channel):
-                    listeners = self._listeners(Kind.PATTERN, pattern, message)
-                    self._send(listeners, [b"pmessage", pattern, message.channel, message.content], message)
-                    message.receivers += len(listeners)
+        fan_out = FanOut(messages, self._matching)
+        receivers: dict[ClientState, list[tuple[Kind, bytes]]] = {}
+        for subscription, due in fan_out.due.items():
+            for client in self._listeners(*subscription, [message for _, message, _ in due]):
+                receivers.setdefault(client, []).append(subscription)
+        first = min((message.index for message in messages if message.index), default=0)
+        for client, subscriptions in receivers.items():
+            if not _takes_all(client, first):
+                for message, items in fan_out.in_order(subscriptions):
+                    if _is_new(client, message):
+                        self._send([client], items, message)
+                    else:
+                        message.receivers -= 1
+            elif self._gets_messages_now(client):
+                for piece in fan_out.encoded(tuple(subscriptions), client.resp3):
+                    self._deliver(client, piece)
         if self._untold:
             self._tell_positions()
 
@@ -197,24 +202,42 @@ class Subscriptions:
         message = Publication(channel, content, kind is Kind.SHARD)
         self._send(allowed, [WORDS[kind][2], *pattern, channel, content], message)
 
-    def _listeners(self, kind: Kind, name: bytes, message: Publication) -> list[ClientState]:
-        """Return the subscribers of a channel or pattern that may get a message."""
+    def _matching(self, channel: bytes, is_shard: bool) -> list[tuple[tuple[Kind, bytes], list[Reply]]]:
+        """Return the subscriptions that a channel matches, each with the words that begin its pushes."""
+        kind = Kind.SHARD if is_shard else Kind.CHANNEL
+        found: list[tuple[tuple[Kind, bytes], list[Reply]]] = []
+        if channel in self._clients[kind]:
+            found.append(((kind, channel), [WORDS[kind][2], channel]))
+        for pattern, glob in () if is_shard else self._globs.items():
+            if glob.matches(channel):
+                found.append(((Kind.PATTERN, pattern), [b"pmessage", pattern, channel]))
+        return found
+
+    def _listeners(self, kind: Kind, name: bytes, messages: list[Publication]) -> list[ClientState]:
+        """Return the subscribers of a channel or pattern that may get its messages, and count them there."""
         command = [WORDS[kind][0], name]
-        clients = [*self._clients[kind].get(name, ())]
-        time_ms = message.time_ms
-        for client in clients:
-            if client.database != message.database and time_ms:
-                self.crossings[b"a Pub/Sub message", message.database, client.database] = time_ms
-        return [client for client in clients if _is_new(client, message) and self._may_hear(client, command)]
+        clients = [
+            client for client in [*self._clients[kind].get(name, ())] if self._may_hear(client, command)
+        ]
+        databases = {client.database for client in clients}
+        for message in messages:
+            message.receivers += len(clients)
+            for database in databases if message.time_ms else ():
+                if database != message.database:
+                    self.crossings[b"a Pub/Sub message", message.database, database] = message.time_ms
+        return clients
+
+    def _gets_messages_now(self, client: ClientState) -> bool:
+        """Tell whether a client is not resuming. Its position is then due, if it has asked for that."""
+        if client.position is not None and not client.position.is_resuming:
+            self._untold[client] = None
+        return client.position is None or not client.position.is_resuming
 
     def _send(self, clients: Iterable[ClientState], items: list[Reply], message: Publication) -> None:
         encoded: dict[bool, bytes] = {}
         for client in clients:
-            position = client.position
-            if position is not None:
-                if position.is_resuming:
-                    continue
-                self._untold[client] = None
+            if not self._gets_messages_now(client):
+                continue
             data = encoded.get(client.resp3)
             if data is None:
                 data = encoded[client.resp3] = encode_reply(Push(items), client.resp3)
@@ -277,6 +300,12 @@ def opened_at(client: ClientState) -> tuple[int, int]:
         return 0, 0
     read_index, ahead_ms = cast("list[int]", answer)
     return read_index, client.opened_ms + ahead_ms
+
+
+def _takes_all(client: ClientState, first: int) -> bool:
+    """Tell whether a client's subscriptions are confirmed, and all messages from a log index on are new."""
+    since = client.subscribed_since
+    return since is None or (since.replies is not None and opened_at(client)[0] < first)
 
 
 def _is_new(client: ClientState, message: Publication) -> bool:

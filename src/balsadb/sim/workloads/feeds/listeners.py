@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, cast
 
 from balsadb.kv.protocol.reply import Publication
 from balsadb.raft.types import Index, NodeId
@@ -121,9 +121,10 @@ class Listeners(Visitor):
             self._check_heard(server, listener)
 
     def _hear(self, client: ClientState, data: bytes) -> None:
-        listener = self._listeners[client.id]
-        [[_, *words]] = ReplyParser().feed(data)  # type: ignore[misc]  # an array
-        channel, content = words[-2:]
+        for words in ReplyParser().feed(data):
+            self._check_next(self._listeners[client.id], *cast("list[bytes]", words)[-2:])
+
+    def _check_next(self, listener: Listener, channel: bytes, content: bytes) -> None:
         expected = self._next(listener)
         if expected is None or (expected[1].channel, expected[1].content) != (channel, content):
             what = f"hears {content!r} on {channel!r}, and the next message of the log is {_show(expected)}"

@@ -1,0 +1,60 @@
+"""The messages of a turn reach each subscriber as if they were published one by one, for less work."""
+
+from __future__ import annotations
+
+import random
+from collections import defaultdict
+
+import pytest
+
+from balsadb.kv.protocol.glob import Glob
+from balsadb.kv.protocol.reply import Publication, Push
+from balsadb.resp.encode import encode_reply
+from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.services.fan_out import PIECE_BYTES
+from balsadb.server.clients.services.subscriptions import Kind, Subscriptions
+
+CHANNELS = b"a", b"ab", b"b"
+PATTERNS = b"*", b"a*", b"?"
+
+
+def pushes(client, message):
+    """The model: what one message gives one client."""
+    kind, word = (Kind.SHARD, b"smessage") if message.shard else (Kind.CHANNEL, b"message")
+    if message.channel in client.subscribed.get(kind, ()):
+        yield [word, message.channel, message.content]
+    for pattern in () if message.shard else PATTERNS:
+        if pattern in client.subscribed.get(Kind.PATTERN, ()) and Glob(pattern).matches(message.channel):
+            yield [b"pmessage", pattern, message.channel, message.content]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_each_subscriber_gets_its_messages_in_order_and_is_counted(seed):
+    rng, heard = random.Random(seed), defaultdict(bytes)
+    subscriptions = Subscriptions(lambda client, data: heard.update({client: heard[client] + data}))
+    clients = [ClientState(number) for number in range(12)]
+    for kind, names in (Kind.CHANNEL, CHANNELS), (Kind.PATTERN, PATTERNS), (Kind.SHARD, CHANNELS):
+        for name in names:
+            for client in rng.sample(clients, rng.randrange(6)):
+                client.resp3 = client.id % 2 == 0
+                subscriptions.subscribe(client, kind, [name])
+    contents = [
+        (b"%d" % number).rjust(rng.choice((1, 1, PIECE_BYTES // 3, PIECE_BYTES))) for number in range(20)
+    ]
+    messages = [Publication(rng.choice(CHANNELS), content, rng.random() < 0.3) for content in contents]
+    subscriptions.publish(messages)
+    for client in clients:
+        due = [items for message in messages for items in pushes(client, message)]
+        assert heard[client] == b"".join(encode_reply(Push(items), client.resp3) for items in due)
+    for message in messages:
+        assert message.receivers == sum(len([*pushes(client, message)]) for client in clients)
+
+
+def test_a_burst_is_encoded_once_and_queued_in_few_pieces():
+    delivered = []
+    subscriptions = Subscriptions(lambda _, data: delivered.append(data))
+    for number in range(100):
+        subscriptions.subscribe(ClientState(number), Kind.CHANNEL, [b"a", b"b"])
+    subscriptions.publish([Publication(channel, b"x", False) for channel in (b"a", b"b") * 250])
+    assert len(delivered) == 100
+    assert len({id(data) for data in delivered}) == 1
