@@ -19,6 +19,8 @@ QUESTIONS = {
     "http_listen": b"GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n",
     "peer_listen": b"?",
 }
+V1 = {"memory/memory.limit_in_bytes": 2**63 - 4096}
+"""The topmost visible cgroup of v1, without a limit of its own."""
 
 
 @pytest.fixture(autouse=True)
@@ -111,17 +113,37 @@ def test_the_objects_of_a_long_command_are_frozen_and_those_of_short_ones_are_no
         ("4:memory:/", {"memory/memory.limit_in_bytes": 2**63 - 4096}, 0),
         ("0::/a", {"a/memory.max": 200, "a/memory.high": 100}, 100),
         ("0::/a", {"a/memory.max": 200, "a/memory.high": "max", "a/memory.stat": "anon 5"}, 200),
-        ("4:memory:/task/a", {"memory/memory.stat": "rss 5\nhierarchical_memory_limit 100"}, 100),
-        ("4:memory:/", {"memory/memory.stat": f"hierarchical_memory_limit {2**63 - 4096}"}, 0),
+        ("4:memory:/task/a", V1 | {"memory/memory.stat": "rss 5\nhierarchical_memory_limit 100"}, 100),
+        ("4:memory:/", V1 | {"memory/memory.stat": "hierarchical_memory_limit 100"}, 100),
+        ("4:memory:/", V1 | {"memory/memory.stat": f"hierarchical_memory_limit {2**63 - 4096}"}, 0),
         ("", {}, 0),
     ],
 )
 def test_the_memory_limit_is_the_lowest_of_the_cgroup_and_its_parents(tmp_path, groups, files, limit):
+    make_cgroups(tmp_path, groups, files)
+    assert cgroup_limit(tmp_path) == limit
+
+
+@pytest.mark.parametrize(
+    ("groups", "files", "statistics"),
+    [
+        ("0::/a", {"a/memory.max": 100}, "a/memory.stat"),
+        ("4:memory:/a/b", V1 | {"memory/a/b/memory.limit_in_bytes": 100}, "memory/a/memory.stat"),
+        ("4:memory:/a/b", V1 | {"memory/a/b/memory.limit_in_bytes": 100}, "memory/memory.stat"),
+        ("4:memory:/", V1 | {"memory/release_agent": ""}, "memory/memory.stat"),
+    ],
+    ids=["v2", "a parent", "the root as a parent", "the root"],
+)
+def test_statistics_that_may_be_slow_and_tell_nothing_are_not_read(tmp_path, groups, files, statistics):
+    make_cgroups(tmp_path, groups, files | {statistics: "hierarchical_memory_limit 1"})
+    assert cgroup_limit(tmp_path) != 1
+
+
+def make_cgroups(root, groups: str, files: dict[str, object]) -> None:
     texts = {"proc/self/cgroup": groups} | {f"sys/fs/cgroup/{name}": text for name, text in files.items()}
     for name, text in texts.items():
-        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_text(f"{text}\n")
-    assert cgroup_limit(tmp_path) == limit
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(f"{text}\n")
 
 
 @pytest.mark.parametrize(("shown", "limit"), [(1 << 20, 1 << 20), (machine_bytes(), 0)], ids=["LXC", "host"])

@@ -37,13 +37,8 @@ BASE_BYTES: Final = 256 * 1024 * 1024
 """The least memory that a node needs besides its cache and a script: for itself, buffers and checkpoints."""
 _UNLIMITED: Final = 1 << 62
 """cgroup v1 shows the lack of a limit as a number above this."""
-_LIMITS: Final = (
-    ("memory.max", ""),
-    ("memory.high", ""),  # above it, the kernel stalls the process
-    ("memory.limit_in_bytes", ""),
-    ("memory.stat", "hierarchical_memory_limit"),  # covers parents that a container can't see, as in ECS
-)
-"""The files of a cgroup that show a limit, each with the label before the number."""
+_LIMITS: Final = ("memory.max", "memory.high", "memory.limit_in_bytes")
+"""The files of a cgroup that hold a limit. Above `memory.high`, the kernel stalls the process."""
 _NO_LIMIT: Final = (FileNotFoundError, NotADirectoryError, PermissionError, ValueError)
 
 owns_process: Final = threading.Event()
@@ -61,9 +56,9 @@ def cgroup_limit(root: Path = Path("/")) -> int:
 
     Raises OSError if it can't be read right now.
     """
-    limits = [_UNLIMITED]
-    for directory in _cgroups(root):
-        limits += [_number(directory / file, label) for file, label in _LIMITS]
+    directories = _cgroups(root)
+    limits = [_number(directory / file) for directory in directories for file in _LIMITS]
+    limits.append(_inherited_limit(directories))
     # LXC hides the cgroup that has the limit, and shows the limit here in place of the machine's memory.
     shown = _number(root / "proc/meminfo", "MemTotal:") * 1024
     if shown < machine_bytes():
@@ -73,7 +68,7 @@ def cgroup_limit(root: Path = Path("/")) -> int:
 
 
 def _cgroups(root: Path) -> list[Path]:
-    """Return the directories of this process's memory cgroup and its parents."""
+    """Return the directories of this process's memory cgroup and its parents, innermost first."""
     directories: list[Path] = []
     with suppress(*_NO_LIMIT):  # not Linux
         for line in (root / "proc/self/cgroup").read_text().splitlines():
@@ -86,7 +81,21 @@ def _cgroups(root: Path) -> list[Path]:
     return directories
 
 
-def _number(file: Path, label: str) -> int:
+def _inherited_limit(directories: list[Path]) -> int:
+    """Return the limit of cgroup v1 that covers parents which a container can't see, as in ECS.
+
+    It is in `memory.stat`, for which the kernel adds up a whole subtree. That can take seconds, so only the
+    innermost cgroup is asked, and never the machine's root, which has no limit.
+    """
+    for directory in directories:
+        if os.path.exists(directory / "memory.limit_in_bytes"):  # only v1 has this file
+            if os.path.exists(directory / "release_agent"):  # only the machine's root has this one
+                break
+            return _number(directory / "memory.stat", "hierarchical_memory_limit")
+    return _UNLIMITED
+
+
+def _number(file: Path, label: str = "") -> int:
     """Return the number after `label` on a line of the file, or `_UNLIMITED` if there is none."""
     with suppress(*_NO_LIMIT):  # no such file
         found = re.search(rf"^{label} *([0-9]+)", file.read_text(), re.MULTILINE)
