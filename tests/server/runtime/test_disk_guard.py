@@ -25,6 +25,7 @@ def guard_of(rig: Rig, usage: Usage, sharers: int = 1) -> tuple[DiskGuard, Mock]
     checkpoints = Mock(waiting_bytes=0, written_bytes=0)
     checkpoints.store.usage.return_value = usage
     checkpoints.store.oldest_view.return_value = None
+    checkpoints.store.count_tombstones.return_value = 0
     release = Mock()
     parts = rig.replica, Mock(bytes=0), checkpoints
     return DiskGuard(*parts, lambda: False, release, Mock(), Mock(), lambda shards: sharers), release

@@ -13,6 +13,7 @@ from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.disk_budget import Budget, must_close_views, plan, why_close_view
 from balsadb.server.runtime.live_size import LiveSize
 from balsadb.server.runtime.periodic import Periodic
+from balsadb.server.runtime.tombstones import TombstonePurge
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory.search_files import SearchDirectory
 from balsadb.storage.state.rocksdb import Compaction
@@ -85,6 +86,7 @@ class DiskGuard:
         self._dropped = replica.view.shards.dropped
         self._is_for_shards = False
         self._live = LiveSize(checkpoints.store)
+        self._purge = TombstonePurge(checkpoints.store)
         self.budget = Budget()
         self._valid_until = 0.0
         self._applied_index = 0
@@ -122,7 +124,7 @@ class DiskGuard:
         usage = usage._replace(free=usage.free // self.sharers)
         unsaved = replica.unapplied_bytes + replica.view.changed_bytes + checkpoints.waiting_bytes
         if self._live.store is not checkpoints.store:
-            self._live = LiveSize(checkpoints.store)
+            self._live, self._purge = LiveSize(checkpoints.store), TombstonePurge(checkpoints.store)
         live = self._live.bound(checkpoints.written_bytes)
         budget = self.budget = plan(before, usage, self._wal.bytes, unsaved, live, self._is_copied())
         if checkpoints.store.oldest_view() is not None:
@@ -131,7 +133,9 @@ class DiskGuard:
             budget = self.budget = plan(before, usage, self._wal.bytes, unsaved, None, is_copied=True)
             self._close_views(usage, without_views)
         is_sweeping = self._is_sweeping()
-        if is_sweeping and budget.compaction is Compaction.LAZY:
+        is_copied = self._is_copied() or monotonic() < self._copy_end
+        is_purging = self._purge.is_on(monotonic(), usage, checkpoints.written, is_copied)
+        if (is_sweeping or is_purging) and budget.compaction is Compaction.LAZY:
             budget = self.budget = budget._replace(compaction=Compaction.EAGER)
         replica.note_disk(budget.is_full, budget.room - budget.margin // 2, budget.step)
         checkpoints.limit_tail(TAIL_STEPS * budget.step)

@@ -403,6 +403,10 @@ class StateStore(StateReader):
         """Return the bytes that RocksDB's files take."""
         return sum(int(file["size"]) for file in self._database.live_files())
 
+    def count_tombstones(self) -> int:
+        """Return the number of deletions that RocksDB's files hold. May run on the event loop."""
+        return sum(int(file["num_deletions"]) for file in self._database.live_files())
+
     def properties(self, names: Sequence[str]) -> dict[str, int]:
         """Return RocksDB's integer properties by name; unknown ones are omitted.
 
