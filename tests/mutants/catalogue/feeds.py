@@ -26,7 +26,7 @@ FEED_BUGS = (
         "a blocking command runs twice for two elements",
         "P2",
         40,
-        ("replica.blocking.waiters:Waiters.wake", "waiter.retrying or not (", "not ("),
+        ("replica.blocking.waiters:_wake_first", "if waiter.retrying:", "if False:"),
         focus=FEEDS,
     ),
     mutant(

@@ -153,6 +153,16 @@ class _Reading:
         return at + 2
 
 
+def group_options(argv: list[bytes]) -> tuple[bytes, int, int]:
+    """Return the group, COUNT (0 without one) and CLAIM (-1 without one) of a valid XREADGROUP."""
+    values = {b"COUNT": b"0", b"CLAIM": b"-1"}
+    at = 1
+    while (option := argv[at].upper()) != b"STREAMS":
+        values[option] = argv[at + 1]
+        at += 3 if option == b"GROUP" else 1 if option == b"NOACK" else 2
+    return values[b"GROUP"], max(0, take_integer(values[b"COUNT"])), take_integer(values[b"CLAIM"])
+
+
 @_stream.command(
     "XREAD",
     -4,

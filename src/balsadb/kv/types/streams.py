@@ -119,6 +119,14 @@ def all_consumers(collection: Collection) -> list[Consumer]:
     return [Consumer(stored) for group in collection.extra[_GROUPS] for stored in group[_CONSUMERS]]
 
 
+def group_progress(collection: Collection, name: bytes) -> tuple[bytes, int] | None:
+    """Return a group's last delivered id and number of pending entries, or None. This counts no work."""
+    for group in collection.extra[_GROUPS]:
+        if group[_GROUP_NAME] == name:
+            return group[_DELIVERED], collection.roots[group[_FIRST_TREE]].count
+    return None
+
+
 class Stream:
     """A view of one stream, with its entries and consumer groups."""
 

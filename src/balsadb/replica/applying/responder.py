@@ -84,6 +84,8 @@ class Responder:
                 self._interleaved.finish(request, replies)
             else:
                 self._requests.finish(request, replies)
+        if self.blocked.waiters.passed:
+            self.blocked.wake_passed()
         if outcome.stop:
             _note_begun(own, index)
             self._refuse_halted(own)

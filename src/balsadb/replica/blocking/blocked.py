@@ -44,8 +44,8 @@ class BlockedCommands(RequestQueue):
         self._due = requests.due
         """The queue of runnable reads, to which woken reads are added. They need no new ReadIndex, because
         the entry that woke them is committed."""
-        self._passed: dict[bytes, None] = {}
-        """Storage keys whose woken command was refused, so that the next one in line must be woken."""
+        self._replaced_index = 0
+        """The last entry after which any key may have had other contents, whatever its revision."""
         self._kept_ms = 0
         self._timeout_ms = timeout_ms
 
@@ -56,22 +56,19 @@ class BlockedCommands(RequestQueue):
             self._requests.finish(request, [*replies[:-1], last.otherwise])
         elif not self._park(request, replies[-1], now_ms):
             waiter = self.waiters.find(request)
+            if waiter is not None and not waiter.awaited.takes and type(last) is not ErrorReply:
+                waiter.retrying = False  # it has had its turn, so it passes nothing on
             self._requests.finish(request, replies)
-            if waiter is not None and type(replies[-1]) is ErrorReply:
-                # The retried command failed and consumed no data, so wake the next waiter on its keys.
-                self.wake(waiter.names)
-
-    def refuse(self, request: Request, refusal: ErrorReply) -> None:
-        """Refuse a request, which may be a blocking command that was woken to take an element."""
-        waiter = self.waiters.find(request)
-        if waiter is not None and waiter.retrying:
-            self._passed.update(dict.fromkeys(waiter.names))
-        self._requests.refuse(request, refusal)
+        if request.kind is not _WRITE:
+            self.wake_passed()
 
     def wake_passed(self) -> None:
-        """Offer the elements that refused commands were woken for to others. The state must be usable."""
-        if self._passed:
-            names, self._passed = self._passed, {}
+        """Offer to others what commands have left or missed. The state must be usable.
+
+        For writes, this is called once after all answers of an entry, since it may walk a key's whole line.
+        """
+        if self.waiters.passed:
+            names, self.waiters.passed = self.waiters.passed, {}
             self.wake(names)
 
     def _park(self, request: Request, reply: Reply, now_ms: int) -> bool:
@@ -93,14 +90,14 @@ class BlockedCommands(RequestQueue):
         # Later commands of the same entry may have added data, or removed something that the command needs,
         # before this waiter was registered.
         awaited = waiter.awaited
-        self.wake(
-            [
-                name
-                for name in waiter.names
-                if machine.awaited.changed_since(name, reply.since)
+        is_replaced = request.kind is _WRITE and reply.since[0] == self._replaced_index
+        for name in waiter.names:
+            if (
+                is_replaced
+                or machine.awaited.changed_since(name, reply.since)
                 or (awaited.needed and machine.awaited.offer(name)[0] != awaited.kind)
-            ]
-        )
+            ):
+                self.waiters.passed[name] = None
         return True
 
     def _was_too_late(self, waiter: Waiter) -> bool:
@@ -114,7 +111,7 @@ class BlockedCommands(RequestQueue):
         for name in names:
             if name not in self.waiters.by_name:
                 continue
-            for request in self.waiters.wake(name, *self._machine.awaited.offer(name)):
+            for request in self.waiters.wake(name, self._machine.awaited):
                 self._run_again(request)
 
     def retry(self, is_affected: Callable[[Request], bool]) -> None:
@@ -181,6 +178,7 @@ class BlockedCommands(RequestQueue):
 
     def wake_all(self) -> None:
         """Recheck all blocked commands, after a database was replaced or a snapshot installed."""
+        self._replaced_index = self._machine.applied_index
         self.waiters.rename(self._machine.awaited.names_of)
         self.wake(list(self.waiters.by_name))
 
@@ -195,7 +193,7 @@ class BlockedCommands(RequestQueue):
     @property
     def due_ms(self) -> int:
         """The time from which a tick may end or retry a command, or renew its session."""
-        if self._passed:
+        if self.waiters.passed:
             return 0
         return min(self.waiters.due_ms, self._kept_ms + SESSIONS_MS) if len(self.waiters) else FOREVER
 

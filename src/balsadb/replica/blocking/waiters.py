@@ -6,19 +6,21 @@ a blocked client costs no entries, a new leader has nothing to take over, and no
 that has disconnected.
 
 Commands blocked on the same key are served in arrival order. A command keeps its place in that order during a
-retry.
+retry. Only as many are in a retry as it takes to use up what the key has, so whenever one of them leaves, its
+keys are *passed* on: the node looks at them again for those that remain.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from heapq import heapify, heappop, heappush
 from typing import Final
 
-from balsadb.kv.apply.blocking import BlockedOn
+from balsadb.kv.apply.blocking import AwaitedKeys, BlockedOn
 from balsadb.kv.protocol.reply import Blocked
 from balsadb.kv.state.change_feed import Change
 from balsadb.kv.store.key_encoding import followed
+from balsadb.kv.store.pages import STREAM
 from balsadb.replica.requests.request import Request
 
 FOREVER: Final = 2**62
@@ -69,12 +71,82 @@ def _arrival(waiter: Waiter) -> int:
     return waiter.number
 
 
+def _wake_first(line: Iterable[Waiter], kind: int, count: int) -> list[Waiter]:
+    """Mark and return the waiters that are needed for `count` elements, besides those already in a retry."""
+    found: list[Waiter] = []
+    for waiter in line:
+        if count <= 0:
+            break
+        if waiter.awaited.kind != kind:
+            continue
+        if waiter.retrying:
+            count -= waiter.awaited.takes
+        else:
+            count -= waiter.awaited.takes or 1
+            waiter.retrying = True
+            found.append(waiter)
+    return found
+
+
+class Consumers:
+    """The XREADGROUP commands that are blocked on one consumer group of one stream."""
+
+    __slots__ = ("_claimers", "line", "watcher")
+
+    def __init__(self) -> None:
+        self.line: dict[int, Waiter] = {}
+        """All of them, by arrival order."""
+        self._claimers: dict[int, dict[int, Waiter]] = {}
+        """Those with CLAIM, by its idle time and then by arrival order."""
+        self.watcher: Waiter | None = None
+        """The command whose CLAIM is the first to apply to any pending entry. It is retried after each change
+        of the stream, to learn when that will be; the others with CLAIM need not."""
+
+    def add(self, waiter: Waiter) -> None:
+        """Put a command at the end of the line."""
+        self.line[waiter.number] = waiter
+        if (idle_ms := waiter.awaited.idle_ms) >= 0:
+            self._claimers.setdefault(idle_ms, {})[waiter.number] = waiter
+            if self.watcher is None or idle_ms < self.watcher.awaited.idle_ms:
+                self.watcher = waiter
+
+    def remove(self, waiter: Waiter) -> None:
+        """Take a command out of the line."""
+        del self.line[waiter.number]
+        claimers = self._claimers
+        if (idle_ms := waiter.awaited.idle_ms) >= 0:
+            del claimers[idle_ms][waiter.number]
+            if not claimers[idle_ms]:
+                del claimers[idle_ms]
+        if waiter is self.watcher:
+            self.watcher = next(iter(claimers[min(claimers)].values())) if claimers else None
+
+    def wake(self, offer: tuple[int, int] | None) -> list[Waiter]:
+        """Mark and return the commands to retry, given the result of `AwaitedKeys.offer_to_group`."""
+        if offer is None:
+            found = [waiter for waiter in self.line.values() if not waiter.retrying]
+            for waiter in found:
+                waiter.retrying = True
+            return found
+        unread, pending = offer
+        found = _wake_first(self.line.values(), STREAM, unread)
+        if pending and self.watcher is not None and not self.watcher.retrying:
+            self.watcher.retrying = True
+            found.append(self.watcher)
+        return found
+
+
 class Waiters:
     """All commands blocked on this node."""
 
     def __init__(self) -> None:
         self.by_name: dict[bytes, dict[int, Waiter]] = {}
-        """Waiters by storage key, then by arrival order. Shared with `Observations.awaited`."""
+        """Every storage key that has waiters, with those that are in no consumer group, by arrival order.
+        Shared with `Observations.awaited`."""
+        self._groups: dict[bytes, dict[bytes, Consumers]] = {}
+        """The other waiters, by storage key and then by group."""
+        self.passed: dict[bytes, None] = {}
+        """Storage keys that may have something for a waiter that is not in a retry."""
         self._by_request: dict[Request, Waiter] = {}
         self._until: list[tuple[int, int, Waiter]] = []
         """A min-heap of timeouts."""
@@ -83,8 +155,6 @@ class Waiters:
         self._number = 0
         self._prefixes: dict[int, dict[bytes, int]] = {}
         """Number of blocked CHANGES commands, by prefix length and then by prefix."""
-        self._needing = 0
-        """Number of waiters that must also wake when their key is deleted or replaced."""
 
     def __len__(self) -> int:
         """Return the number of blocked commands."""
@@ -93,10 +163,7 @@ class Waiters:
     @property
     def keys(self) -> tuple[int, int]:
         """Two counts: the keys that commands are blocked on, and those whose deletion would unblock one."""
-        if not self._needing:
-            return len(self.by_name), 0
-        needed = [any(one.awaited.needed for one in waiters.values()) for waiters in self.by_name.values()]
-        return len(self.by_name), sum(needed)
+        return len(self.by_name), len(self._groups)
 
     @property
     def times(self) -> int:
@@ -115,7 +182,6 @@ class Waiters:
         until_ms = now_ms + reply.timeout_ms if reply.timeout_ms else FOREVER
         waiter = self._by_request[request] = Waiter(self._number, request, awaited, reply, until_ms)
         waiter.renewed_ms = now_ms
-        self._needing += awaited.needed
         if awaited.prefix is not None:
             counts = self._prefixes.setdefault(len(awaited.prefix), {})
             counts[awaited.prefix] = counts.get(awaited.prefix, 0) + 1
@@ -136,7 +202,31 @@ class Waiters:
     def _enter(self, waiter: Waiter, names: list[bytes]) -> None:
         waiter.names = names
         for name in names:
-            self.by_name.setdefault(name, {})[waiter.number] = waiter
+            line = self.by_name.setdefault(name, {})
+            if waiter.awaited.needed:
+                groups = self._groups.setdefault(name, {})
+                groups.setdefault(waiter.awaited.group, Consumers()).add(waiter)
+            else:
+                line[waiter.number] = waiter
+
+    def _leave(self, waiter: Waiter, name: bytes) -> None:
+        """Take a waiter out of a key's line. Pass the key on if those that remain have relied on it."""
+        passes = waiter.retrying
+        if waiter.awaited.needed:
+            groups = self._groups[name]
+            consumers = groups[waiter.awaited.group]
+            passes = passes or waiter is consumers.watcher
+            consumers.remove(waiter)
+            if not consumers.line:
+                del groups[waiter.awaited.group]
+            if not groups:
+                del self._groups[name]
+        else:
+            del self.by_name[name][waiter.number]
+        if not self.by_name[name] and name not in self._groups:
+            del self.by_name[name]
+        elif passes:
+            self.passed[name] = None
 
     def following(self, changes: Sequence[Change]) -> list[bytes]:
         """Find the blocked CHANGES commands whose prefix matches a change; return their `by_name` keys."""
@@ -150,6 +240,7 @@ class Waiters:
     def rename(self, names_of: Callable[[BlockedOn], list[bytes]]) -> None:
         """Rebuild `by_name` after the mapping from keys to storage keys has changed, as by FLUSHDB."""
         self.by_name.clear()
+        self._groups.clear()
         for waiter in self._by_request.values():  # the dict holds the waiters in arrival order
             self._enter(waiter, names_of(waiter.awaited))
 
@@ -160,25 +251,26 @@ class Waiters:
             heapify(self._until)
         heappush(self._until, (waiter.until_ms, waiter.number, waiter))
 
-    def wake(self, name: bytes, kind: int, count: int) -> list[Request]:
-        """Return the commands to retry, oldest first, after the record at storage key `name` changed.
+    def wake(self, name: bytes, keys: AwaitedKeys) -> list[Request]:
+        """Return the commands to retry for what the record at storage key `name` has."""
+        found: list[Waiter] = []
+        if line := self.by_name.get(name):
+            kind, count = keys.offer(name)
+            found = _wake_first(line.values(), kind, count)
+        if name in self._groups:
+            for group, consumers in self._groups[name].items():
+                found += consumers.wake(keys.offer_to_group(name, group))
+        return [waiter.request for waiter in found]
 
-        These are up to `count` commands that wait for type `kind`, and all that require the key to exist.
-        """
-        found: list[Request] = []
-        for waiter in self.by_name.get(name, {}).values():
-            if not count and not self._needing:
-                break
-            if waiter.retrying or not (waiter.awaited.needed or (count and waiter.awaited.kind == kind)):
-                continue
-            count -= waiter.awaited.kind == kind and count > 0
-            waiter.retrying = True
-            found.append(waiter.request)
-        return found
+    def _watches(self, waiter: Waiter) -> bool:
+        return any(self._groups[name][waiter.awaited.group].watcher is waiter for name in waiter.names)
 
     def wake_timed(self, now_ms: int) -> list[Request]:
-        """Return the commands to retry because their `Blocked.retry_ms` has passed, oldest first."""
+        """Return the watchers to retry because their `Blocked.retry_ms` has passed, oldest first."""
         due = [one for one, at_ms in self._timed.items() if at_ms <= now_ms and not one.retrying]
+        for waiter in due:
+            del self._timed[waiter]
+        due = [one for one in due if self._watches(one)]
         due.sort(key=_arrival)
         for waiter in due:
             waiter.retrying = True
@@ -214,7 +306,6 @@ class Waiters:
             return None
         waiter.gone = True
         self._timed.pop(waiter, None)
-        self._needing -= waiter.awaited.needed
         if (prefix := waiter.awaited.prefix) is not None:
             counts = self._prefixes[len(prefix)]
             counts[prefix] -= 1
@@ -223,10 +314,7 @@ class Waiters:
             if not counts:
                 del self._prefixes[len(prefix)]
         for name in waiter.names:
-            others = self.by_name[name]
-            del others[waiter.number]
-            if not others:
-                del self.by_name[name]
+            self._leave(waiter, name)
         return None if waiter.retrying else waiter.reply
 
     def in_sessions(self) -> list[Waiter]:

@@ -109,7 +109,7 @@ class Queues:
     def _answer(self, answers: Answers) -> None:
         for request, reply in answers:
             if isinstance(reply, ErrorReply):
-                self.blocked.refuse(request, reply)
+                self.requests.refuse(request, reply)
             else:
                 self.requests.finish(request, [reply])
 
