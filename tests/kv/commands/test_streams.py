@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from balsadb.kv.commands.streams import find
 from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.store.pages import decode_page
+from balsadb.kv.types import streams
 from kv.conftest import Fed
 
 INVALID = "-ERR Invalid stream ID specified as stream command argument"
@@ -232,3 +234,53 @@ def test_an_idempotent_message_is_remembered_for_a_while_and_then_takes_no_room(
     for number in range(60):
         fed.do(f"XADD s MAXLEN 0 IDMP p m{number} * f v")
     assert fed.read("MEMORY USAGE s") < 3 * empty
+
+
+def crowd(fed, key, names):
+    """Make a stream whose group `g` has a consumer `c<number>` for each number."""
+    fed.do(f"XGROUP CREATE {key} g $ MKSTREAM")
+    fed.batch(*[f"XGROUP CREATECONSUMER {key} g c{number}" for number in names])
+
+
+@pytest.mark.patches
+@pytest.mark.parametrize("number", [0, 100, 199])
+def test_a_consumer_in_use_is_found_without_a_search(fed, number):
+    compared = []
+
+    class Name(bytes):
+        __hash__ = bytes.__hash__
+
+        def __eq__(self, other):
+            compared.append(other)
+            return bytes(self) == other
+
+    crowd(fed, "s", range(200))
+    fed.batch("EXEC 2", "XADD s 1-0 f v", f"XREADGROUP GROUP g c{number} STREAMS s >")  # copies the stream
+    group = find(fed.machine._space, b"s").find_group(b"g")
+    assert group.find_consumer(Name(b"c%d" % number)).pending_count == 1
+    assert len(compared) == 1
+
+
+def test_consumers_are_told_apart_when_their_places_differ_or_change(fed):
+    crowd(fed, "s", range(40))
+    crowd(fed, "t", reversed(range(40)))
+    for gone in (0, 39, 20):
+        for key in "st":
+            for number in (1, 38):
+                fed.batch(f"XADD {key} * f v", f"XREADGROUP GROUP g c{number} STREAMS {key} >")
+            fed.do(f"XGROUP DELCONSUMER {key} g c{gone}")
+    for key in "st":
+        assert fed.read(f"XPENDING {key} g")[3] == [[b"c1", b"3"], [b"c38", b"3"]]
+        assert fed.do(f"XGROUP DELCONSUMER {key} g c38") == 3
+        assert fed.do(f"XGROUP CREATECONSUMER {key} g c38") == 1
+        [group] = fed.read(f"XINFO GROUPS {key}")
+        assert (group[b"consumers"], group[b"pending"]) == (37, 3)
+
+
+@pytest.mark.patches
+def test_the_places_of_consumers_take_bounded_memory(fed, monkeypatch):
+    monkeypatch.setattr(streams, "PLACES_MAX", 8)
+    monkeypatch.setattr(streams, "_places", {})
+    crowd(fed, "s", range(40))
+    fed.batch(*[f"XREADGROUP GROUP g c{number} STREAMS s >" for number in range(40)])
+    assert 0 < len(streams._places) <= 8

@@ -193,9 +193,7 @@ def xpending(space: Keyspace, argv: list[bytes]) -> Reply:
         if not len(pending):
             return [0, None, None, NullArray()]
         consumers: list[Reply] = [
-            [consumer.name, b"%d" % consumer.pending_count]
-            for consumer in group.consumers
-            if consumer.pending_count
+            [consumer.name, b"%d" % consumer.pending_count] for consumer in group.busy_consumers
         ]
         ends = show_id(pending.at(0)[0]), show_id(pending.at(len(pending) - 1)[0])
         return [len(pending), *ends, sorted(consumers)]  # type: ignore[type-var]

@@ -132,10 +132,9 @@ def _progress(space: Keyspace, stream: Stream, group: Group) -> list[tuple[Reply
 
 
 def _describe_group(space: Keyspace, stream: Stream, group: Group) -> Reply:
-    space.meter.add(_MAP_UNITS + group.consumer_count // 4)
-    pending = sum([consumer.pending_count for consumer in group.consumers])
+    space.meter.add(_MAP_UNITS)
     pairs: list[tuple[Reply, Reply]] = [(b"name", group.name), (b"consumers", group.consumer_count)]
-    return MapReply([*pairs, (b"pending", pending), *_progress(space, stream, group)])
+    return MapReply([*pairs, (b"pending", len(group.pending)), *_progress(space, stream, group)])
 
 
 def _describe_group_fully(space: Keyspace, stream: Stream, group: Group, count: int) -> Reply:

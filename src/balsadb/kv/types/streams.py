@@ -25,6 +25,12 @@ NODE_ENTRIES: Final = 100
 """Entries per node of Redis' radix tree. Approximate trimming removes whole nodes."""
 _NAMES_A_LOOK: Final = 16
 """Comparing this many group or consumer names counts as one item read towards a script's step limit."""
+PLACES_MAX: Final = 16_384
+"""`_places` is emptied at this size, which takes about 1.5 MiB."""
+_places: Final[dict[int, int]] = {}
+"""Where consumers were last found in their groups' lists, by a hash of stream, group and name. A group keeps
+every name that it has ever seen, and few of them are in use. Each place is checked before it is used, so no
+result depends on this cache, and it holds across copies of a stream."""
 FIRST: Final = bytes(_ID.size)
 LAST: Final = b"\xff" * _ID.size
 
@@ -406,6 +412,11 @@ class Group:
         return [Consumer(stored) for stored in self._stored[_CONSUMERS]]
 
     @property
+    def busy_consumers(self) -> list[Consumer]:
+        """The consumers that have pending entries, in the order of their creation."""
+        return [Consumer(stored) for stored in self._stored[_CONSUMERS] if stored[_PENDING_COUNT]]
+
+    @property
     def consumer_count(self) -> int:
         """Number of consumers."""
         return len(self._stored[_CONSUMERS])
@@ -436,6 +447,8 @@ class Group:
     def _stored_consumer(self, name: bytes) -> list[Any] | None:
         consumers: list[list[Any]] = self._stored[_CONSUMERS]
         self.pending.count_looked(len(consumers) // _NAMES_A_LOOK)
+        if len(consumers) > _NAMES_A_LOOK:
+            return _find_cached(consumers, name, hash((self._collection.collection_id, self.name, name)))
         for consumer in consumers:
             if consumer[_CONSUMER_NAME] == name:
                 return consumer
@@ -541,6 +554,20 @@ class Group:
         consumer = self._stored_consumer(name)
         if consumer is not None:
             consumer[_PENDING_COUNT] += change
+
+
+def _find_cached(consumers: list[list[Any]], name: bytes, key: int) -> list[Any] | None:
+    """Return a consumer from the place that `_places` has under `key`, or else search from the newest."""
+    place = _places.get(key, len(consumers))
+    if place < len(consumers) and consumers[place][_CONSUMER_NAME] == name:
+        return consumers[place]
+    for place in range(len(consumers) - 1, -1, -1):
+        if consumers[place][_CONSUMER_NAME] == name:
+            if len(_places) >= PLACES_MAX:
+                _places.clear()
+            _places[key] = place
+            return consumers[place]
+    return None
 
 
 def _show_ids(keys: list[bytes], _: list[Any]) -> list[bytes]:
