@@ -7,7 +7,7 @@ import tracemalloc
 
 import pytest
 
-from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.protocol.features import NEWEST, ROBUST, TYPES
 from balsadb.kv.store.edited_string import PIECE_BYTES, EditedString, edited, part_of
 from kv.apply.test_machine_checkpoints import write_all
 from kv.conftest import Fed
@@ -64,6 +64,18 @@ def test_a_checkpoint_has_the_string_as_it_was_when_it_was_made():
     write_all(fed.machine, base)
     assert base.get(b"s")[0] == LONG + b"one"
     assert fed.read("GET s") == LONG + b"onetwo"
+
+
+@pytest.mark.parametrize("level", [ROBUST, NEWEST])
+def test_a_checkpoint_keeps_no_second_copy_of_sparse_bitmaps(level):
+    fed = Fed(level)
+    base = fed.machine.store.base
+    fed.batch("EXEC 8", *[f"SETBIT s{number} {8 * len(LONG) - 1} 1" for number in range(8)])
+    fed.machine.freeze()
+    write_all(fed.machine, base)
+    assert isinstance(fed.machine.store.known(b"s0"), EditedString)
+    assert base.get(b"s0")[0] == fed.read("GET s0") == bytes(len(LONG) - 1) + b"\1"
+    assert fed.batch("SETBIT s1 0 1", "BITCOUNT s1") == [0, 2]
 
 
 def test_edits_count_once_towards_a_checkpoint():

@@ -54,6 +54,11 @@ class Cell:
             value = self.value = value.joined()
         return value
 
+    def for_checkpoint(self) -> Cell:
+        """Return the cell to encode: a copy if joining its string would leave much more in memory."""
+        value = self.value
+        return self.copy() if isinstance(value, EditedString) and value.is_sparse() else self
+
     def record(self) -> Record:
         """Return an immutable copy of the cell's fields, in which a string is `bytes`."""
         if isinstance(self.value, EditedString):

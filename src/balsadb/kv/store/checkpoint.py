@@ -287,7 +287,7 @@ class Checkpoint:
         self.size = size
 
     def _put_large(self, batch: Batch, key: bytes, cell: Cell) -> Iterator[None]:
-        record = cell.record()
+        record = cell.for_checkpoint().record()
         value = record[VALUE]
         if is_stub(value) or value is self.large.kept.get(key):
             if not is_stub(value):
@@ -337,7 +337,7 @@ def _encoded(name: bytes, cell: Cell) -> tuple[bytes, bytes]:
 def _put_in_steps(batch: Batch, name: bytes, cell: Cell) -> Iterator[None]:
     """Encode a long record and add it to a write batch. Both copy the value, so yield between the two."""
     yield
-    stored, record = _encoded(name, cell)
+    stored, record = _encoded(name, cell.for_checkpoint())
     yield
     batch.put(stored, record)
     del record

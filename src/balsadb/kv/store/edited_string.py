@@ -1,7 +1,7 @@
 """Long strings that SETBIT, APPEND and similar commands change without copying them.
 
 The changed pieces are kept beside the unchanged base. They are joined when something needs the whole string,
-at the latest for the next checkpoint, so the disk and most commands see only `bytes`.
+such as a checkpoint, so the disk and most commands see only `bytes`.
 
 Whether a string has been joined differs between nodes, so no reply, charge or checksum may depend on it.
 """
@@ -47,6 +47,10 @@ class EditedString(Page):
                 parts.append(_ZEROS[: size - len(some)])
             first += size
         return b"".join(parts)
+
+    def is_sparse(self) -> bool:
+        """Tell whether the string is mostly padding, which takes no memory until it is joined."""
+        return 2 * (len(self.base) + len(self.pieces) * PIECE_BYTES) < self.size
 
     def joined(self) -> bytes:
         """Return the whole string."""

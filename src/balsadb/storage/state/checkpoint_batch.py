@@ -110,8 +110,10 @@ class CheckpointBatch:
     def put_large(self, key: bytes, stub: bytes, value: bytes) -> None:
         """Set a key to an encoded record with a stub, and store its value separately."""
         self.end_values()
-        self._into[value_key(key)] = value  # in one write batch, so that a reader sees both or neither
+        # Both are in one write batch, so that a reader sees both or neither. The value comes last, since
+        # adding anything after it would make the batch grow and copy it.
         self._into[stored_key(key)] = stub
+        self._into[value_key(key)] = value
         self._count(len(stub) + len(value))
 
     def end_values(self) -> None:
