@@ -24,6 +24,7 @@ from balsadb.replica.requests.refusals import NOT_APPLIED, UNKNOWN
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from kv.conftest import write as write_checkpoint
 from replica.rig import BOOT, WALL_MS, Rig
+from replica.test_following import do
 
 
 def entry(index: int, term: int = 1, payload: bytes = b"", kind: EntryKind = EntryKind.NOOP) -> Entry:
@@ -86,6 +87,26 @@ def test_bytes_count_too():
     rig.submit("key", "key", "key")
     rig.submit("key")
     assert len(rig.checkpoints) == 1
+
+
+@pytest.mark.parametrize(
+    "edit", ["SETBIT s {} 1", "APPEND s {}", "SETRANGE s {} x", "BITFIELD s INCRBY u8 {} 1"]
+)
+def test_edits_of_one_long_string_cause_no_checkpoint_but_other_writes_still_do(edit):
+    rig = Rig(1, (1,), checkpoint_bytes_max=50_000)
+    rig.lead()
+    rig.replica.levels[rig.node.id] = NEWEST
+    rig.tick(5)
+    do(rig, "SETRANGE s 100000 x")
+    rig.replica.take_snapshot()
+    rig.turn()
+    (first,) = rig.checkpoints
+    for number in range(20):
+        do(rig, edit.format(number))
+    assert rig.checkpoints == [first]
+    do(rig, "SETRANGE other 60000 x")
+    do(rig, "SET last 1")
+    assert len(rig.checkpoints) == 2
 
 
 def test_a_checkpoint_waits_for_the_own_disk():

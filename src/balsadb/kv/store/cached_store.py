@@ -196,6 +196,8 @@ class CachedStore(Records):
         """Set the record of a key from its fields. Never reads the disk."""
         table, buffer = self.table, self.buffer
         buffer.changed_bytes += len(key) + len(value)
+        if isinstance(value, EditedString):
+            buffer.longest_edited = max(buffer.longest_edited, value.size)
         hashed: i64 = hash(key)  # `RecordTable.shard`, inlined for SET
         mask: i64 = table.mask
         shard = table.shards[hashed >> SHARD_SHIFT & mask]

@@ -51,6 +51,9 @@ class WriteBuffer:
         self.large = LargeChanges()
         self.changed_bytes = 0
         """Bytes of keys and values written since the last checkpoint."""
+        self.longest_edited = 0
+        """Length of the longest `EditedString` written since the last checkpoint. This part of
+        `changed_bytes` triggers no checkpoint, or each small edit would write the whole string."""
         self.discarded_bytes = 0
         """The part of `changed_bytes` whose records a FLUSHALL has already queued in `LazyFree`."""
         self._epoch_pinned_bytes = 0

@@ -113,7 +113,7 @@ class Checkpoints:
             # After all keys were deleted, the cache evicts nothing until the deletion is checkpointed.
             or buffer.cleared
             or machine.changed_keys >= self._options.checkpoint_keys_max
-            or machine.changed_bytes >= self._changed_bytes_max
+            or machine.changed_bytes - buffer.longest_edited >= self._changed_bytes_max
             or self._log_due
         )
 
@@ -123,7 +123,7 @@ class Checkpoints:
         machine, options = self._machine, self._options
         return (
             2 * machine.changed_keys >= options.checkpoint_keys_max
-            or 2 * machine.changed_bytes >= self._changed_bytes_max
+            or 2 * (machine.changed_bytes - machine.store.buffer.longest_edited) >= self._changed_bytes_max
             or 2 * (self._logged_bytes - self._checkpoint_logged_bytes) >= self._release_bytes
         )
 

@@ -197,7 +197,8 @@ def _apply_some(
         raise InvariantError(f"entry {machine.applied_index + 1} is not in the log that was just opened")
     for entry in entries:
         apply_stored(machine, entry, skips)
-        full = machine.changed_keys >= CHECKPOINT_KEYS or machine.changed_bytes >= CHECKPOINT_BYTES
+        changed_bytes = machine.changed_bytes - machine.store.buffer.longest_edited
+        full = machine.changed_keys >= CHECKPOINT_KEYS or changed_bytes >= CHECKPOINT_BYTES
         if full or machine.store.buffer.cleared:
             _bring(machine, store)
 
