@@ -118,7 +118,7 @@ LOGGED[eviction.MEASURE] = _of_nodes(lambda space, argv: MEASURING.run_legacy(sp
 LOGGED[BACKFILL] = _of_nodes(lambda space, argv: INDEXING.run_legacy(space)), 1, 1
 LOGGED[STEP] = _of_nodes(run_step), 3, 3
 LOGGED[eviction.EVICT] = _of_nodes(eviction.evict), 3, ANY_COUNT
-READS[BARRIER] = (lambda space, argv: OK), 1, 1
+READS[BARRIER] = _of_nodes(lambda space, argv: OK), 1, 1
 LOGGED[CONFIG_SET] = eviction.configure_and_measure, 3, ANY_COUNT
 # The internal commands added above are not in the command table, so no client can send them,
 # even in a transaction or a ONCE. A node may end a transaction with CONFIG.SET (`kv.apply.transactions`).

@@ -8,6 +8,7 @@ from time import monotonic_ns
 from typing import Final
 
 from balsadb.kv.commands.crossing import changes_catalog
+from balsadb.kv.commands.raft import BARRIER
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS
 from balsadb.kv.protocol.features import features_at
@@ -307,12 +308,12 @@ class CommandGroup:
         self.special = None
 
     def sign(self, user: bytes, born: int) -> None:
-        """Tag the commands for the replica with their user and database."""
+        """Tag the commands for the replica with their user and database. A barrier is the node's own."""
         self.asker = user, born, self.database
         if not self.reads and self.special is None:
             return
         sign = read_prefix(user, born, self.database)
-        self.reads = [(position, sign + argv) for position, argv in self.reads]
+        self.reads = [(at, argv if argv[0] == BARRIER else sign + argv) for at, argv in self.reads]
         special = self.special
         if special is not None and isinstance(special, ReadTransaction):
             special.commands = prefixed(sign, special.commands)
