@@ -62,6 +62,8 @@ def at_level(machine: StateMachine, level: int = NEWEST) -> StateMachine:
     raise_level(machine._space, [RAISE_LEVEL, b"%d" % level])
     if level >= ROBUST:
         machine.databases.unmeasured = None  # as after a new cluster's RAFT.MEASURE
+    if getattr(machine.features, "pruned_expiry_index", False):
+        machine.databases.unpruned = None
     return machine
 
 

@@ -141,6 +141,10 @@ class DeltaModel(RuleBasedStateMachine):
     def look_at_all_hints(self) -> None:
         assert list(self.store.deadlines) == sorted(self.hints)
 
+    @rule(start=HINTS | st.just(b""), count=st.integers(1, 4))
+    def look_at_some_hints(self, start: bytes, count: int) -> None:
+        assert self.store.deadlines.slice(start, count) == sorted(h for h in self.hints if h >= start)[:count]
+
     @rule(now=st.integers(0, 12), limit=st.integers(1, 3))
     def ask_what_is_due(self, now: int, limit: int) -> None:
         due = sorted(hint for hint in self.hints if split_expiry_entry(hint)[0] <= now)

@@ -2,7 +2,8 @@
 
 import pytest
 
-from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
+from balsadb.kv.apply.pruning import SPARE_ENTRIES
+from balsadb.kv.protocol.features import NEWEST, SOUND, TRANSPARENT
 from balsadb.kv.state.faults import EXPIRY_PAUSE_MS
 from balsadb.replica.messages import ApplyReport
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
@@ -128,3 +129,69 @@ def test_expiry_keeps_up_with_a_writer(count, lines):
         rig.do(*[line.format(f"{tick}:{number}") for number in range(count) for line in lines])
         rig.tick()
         assert len(rig.machine) <= 3 * count
+
+
+def expiry_entries(rig):
+    return sum(1 for _ in rig.machine.store.deadlines)
+
+
+def settle(rig):
+    """Let the leader finish its background work, and check that it then writes nothing more."""
+    rig.tick(RECENT_TICKS + 5)
+    index = rig.node.last_index
+    rig.tick(10)
+    assert rig.node.last_index == index
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["SET {key} v", "PEXPIRE {key} {ms}"],
+        ["SET {key} v PX {ms}", "PEXPIRE {key} {ms}0", "DEL {key}"],
+        ["HSETEX {key} PX {ms} FIELDS 1 f v"],
+    ],
+)
+def test_pruning_keeps_up_with_a_writer(lines):
+    rig, count = Leader(), 600
+    for tick in range(15):
+        rig.do(*[line.format(key=key, ms=10**9 + tick) for key in range(count) for line in lines])
+        rig.tick()
+        assert expiry_entries(rig) <= SPARE_ENTRIES + 5 * count
+    settle(rig)
+    assert expiry_entries(rig) <= SPARE_ENTRIES + 2 * len(rig.machine)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("line", ["FLUSHDB", "MSET " + " ".join(f"{key} v" for key in range(2_000))], ids=len)
+def test_the_expiry_index_shrinks_when_all_ttls_end(line):
+    rig = Leader()
+    rig.do("SET other v EX 1000", database=1)
+    rig.do(*[f"SET {key} v EX 1000" for key in range(2_000)])
+    rig.do(line)
+    settle(rig)
+    assert expiry_entries(rig) == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "lines", [["SET {key} v PX {ms}"], ["SET {key} v NX PX {ms}", "DEL {key}"], ["SET {key} v PX 1"]]
+)
+def test_writes_that_leave_nothing_stale_are_counted_exactly(lines):
+    rig = Leader()
+    for tick in range(30):
+        rig.do(*[line.format(key=key, ms=10**9 + tick) for key in range(100) for line in lines])
+        assert rig.machine.databases.expiry_entries == expiry_entries(rig)
+        rig.tick()
+
+
+@pytest.mark.slow
+def test_stale_entries_of_level_7_are_pruned_after_the_upgrade():
+    rig = Leader(level=SOUND, checkpoint_keys_max=4_000)
+    rig.do(*[line for number in range(2_000) for line in ("SET k v", f"EXPIRE k {1_000 + number}")])
+    settle(rig)
+    assert (expiry_entries(rig), rig.checkpoints) == (2_000, [])
+    rig.do(f"RAFT.LEVEL {NEWEST}")
+    settle(rig)
+    assert expiry_entries(rig) == 1
+    assert rig.checkpoints, "only a checkpoint frees their space"

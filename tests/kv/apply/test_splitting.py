@@ -193,7 +193,7 @@ def test_below_its_feature_level_the_command_is_unknown():
 def test_a_state_without_shards_is_stored_as_before(parent):
     with_map = parent.machine.freeze().metadata
     assert decode_map(decode_metadata(encode_metadata(with_map)).shards) == parent.map
-    without = encode_metadata(replace(with_map, shards=b"", removals=b""))
+    without = encode_metadata(replace(with_map, shards=b"", removals=b"", pruning=None))
     assert int.from_bytes(without[1:3]) == with_map.__struct_fields__.index("shards")
 
 

@@ -12,6 +12,7 @@ from typing import Final
 
 from balsadb.kv.apply.eviction import MEASURE, measure
 from balsadb.kv.apply.expiring_keys import expire_backlog
+from balsadb.kv.apply.pruning import begin_pass, is_bloated, prune
 from balsadb.kv.apply.sweeping import sweep
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_command
 from balsadb.kv.protocol.numbers import integer
@@ -20,6 +21,7 @@ from balsadb.kv.search.upkeep import BACKFILL, backfill_next, maintain_next
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.state.steps import Step
+from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.databases import Databases
 
 STEP: Final = b"RAFT.STEP"
@@ -32,7 +34,14 @@ class Progress:
 
     databases: Databases
     state: SharedState
+    store: CachedStore
     has_expired: bool
+
+    @property
+    def may_prune(self) -> bool:
+        """Tell whether the expiry index has entries that a step could visit."""
+        is_on = self.store.buffer.features.pruned_expiry_index and not self.state.shards.holds_others
+        return is_on and self.store.deadlines.next_ms is not None
 
 
 @dataclass(frozen=True)
@@ -62,7 +71,11 @@ COMPACTING: Final = Job(b"COMPACT", lambda now: now.databases.has_unsettled_inde
 SWEEPING: Final = Job(
     b"SWEEP", lambda now: bool(now.state.shards.map.sweeps), sweep, (b"RAFT.SHARD", b"SWEEP")
 )
-JOBS: Final = (EXPIRING, MEASURING, INDEXING, COMPACTING, SWEEPING)
+REWINDING: Final = Job(
+    b"REWIND", lambda now: is_bloated(now.databases, now.store) and now.may_prune, begin_pass
+)
+PRUNING: Final = Job(b"PRUNE", lambda now: now.databases.unpruned is not None and now.may_prune, prune)
+JOBS: Final = (EXPIRING, MEASURING, INDEXING, COMPACTING, SWEEPING, REWINDING, PRUNING)
 
 
 def run_step(space: Keyspace, argv: list[bytes]) -> Reply:

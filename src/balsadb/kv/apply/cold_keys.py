@@ -16,8 +16,9 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from balsadb.errors import LocalFault
-from balsadb.kv.apply.background import EXPIRING, STEP
+from balsadb.kv.apply.background import EXPIRING, PRUNING, STEP
 from balsadb.kv.apply.eviction import EVICT
+from balsadb.kv.apply.pruning import names_ahead
 from balsadb.kv.commands.key_scans import place
 from balsadb.kv.commands.needs import Need
 from balsadb.kv.commands.spec import Command, Kind
@@ -186,6 +187,15 @@ def _cold_due_names(space: Keyspace, time_ms: int, count: int) -> list[bytes]:
     return [name for entry in due for name in split_expiry_entry(entry)[1] if not store.has_header(name)]
 
 
+def _cold_names_of_step(space: Keyspace, job: bytes, size: int) -> list[bytes]:
+    steps = 2 * max(1, size)  # another step may run before this one
+    if job == PRUNING.name:
+        return [name for name in names_ahead(space, steps) if not space.store.has_header(name)]
+    if job == EXPIRING.name:
+        return _cold_due_names(space, space.log_time_ms, steps * _keys_per_step(space))
+    return []
+
+
 def cold_names(
     space: Keyspace,
     commands: Iterable[list[bytes]],
@@ -236,9 +246,8 @@ def _cold_names_of(
         if is_plain or store.has_header(name := space.name(argv[-2])):
             return [], _HEADER
         return [name], _HEADER
-    if len(argv) == 3 and argv[0] == STEP and argv[1] == EXPIRING.name:
-        steps = 2 * max(1, integer(argv[2]) or 0)  # another step may run before this one
-        return _cold_due_names(space, space.log_time_ms, steps * _keys_per_step(space)), _HEADER
+    if len(argv) == 3 and argv[0] == STEP:
+        return _cold_names_of_step(space, argv[1], integer(argv[2]) or 0), _HEADER
     names = [space.name(key) for key in islice(_keys(argv, is_plain), keys_max)]
     space.meter.units += len(names)
     need = _need(argv) if names else _HEADER

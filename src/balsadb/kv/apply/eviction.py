@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsadb.kv.apply.pruning import prune
 from balsadb.kv.commands.config import set_for_cluster
 from balsadb.kv.commands.raft import raise_level
 from balsadb.kv.protocol.event_classes import EVICTED
@@ -62,9 +63,10 @@ def _count_from(space: Keyspace, unmeasured: bytes, step: Step) -> bytes | None:
 
 
 def raise_level_and_measure(space: Keyspace, argv: list[bytes]) -> Reply:
-    """Run RAFT.LEVEL, and begin to count the keys that have a TTL. A small state is done at once."""
+    """Run RAFT.LEVEL, and begin the scans that the level needs. A small state is done at once."""
     raise_level(space, argv)
     measure(space, Step(space.features))
+    prune(space, Step(space.features))
     return OK
 
 

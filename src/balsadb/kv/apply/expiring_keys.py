@@ -7,11 +7,12 @@ import sys
 from balsadb.kv.protocol.event_classes import EXPIRED, GENERIC, HASH
 from balsadb.kv.protocol.limits import FIELDS_EXPIRED_MAX
 from balsadb.kv.search.upkeep import update_indexes
+from balsadb.kv.state.expiry_entries import add_expiry_entry
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.own_keys import reclaim, sweep_key
 from balsadb.kv.state.steps import EXPIRY_WORK, FIELD_WORK, Step
 from balsadb.kv.store.cached_store import CachedStore
-from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
+from balsadb.kv.store.expiry_index import split_expiry_entry
 from balsadb.kv.store.key_encoding import generation_of
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE, Record, deadline_of
@@ -73,6 +74,7 @@ class ExpiringKeys:
 
     def _process(self, entry: bytes, now_ms: int, step: Step) -> None:
         self._store.set_expiry_entry(entry, False)  # first, since a hash may need the same entry again
+        self._space.databases.count_expiry_entry(entry, -1)
         self._space.meter.add(1)
         step.work += EXPIRY_WORK
         deadline, names = split_expiry_entry(entry)
@@ -85,12 +87,15 @@ class ExpiringKeys:
         database = None if cell is None else space.databases.find(generation_of(name))
         if cell is not None and database is not None:
             space.select(database)
-            header = cell.stored()
+            header, databases = cell.stored(), space.databases
+            entries, extended = databases.expiry_entries, databases.extended_ttls
             # Sweeping a key as soon as its entry is due is part of the replicated effect.
             is_gone = sweep_key(space, name) is not None or self._expire_key(
                 name, header, deadline_ms, now_ms
             )
-            if not is_gone and isinstance(header[VALUE], Collection):
+            if is_gone:  # removing the key has counted the deletion of this entry a second time
+                databases.expiry_entries, databases.extended_ttls = entries, extended
+            elif isinstance(header[VALUE], Collection):
                 self._look_at_fields(name, now_ms, step)
             space.select(0)
 
@@ -103,7 +108,7 @@ class ExpiringKeys:
             space.observed.expired += 1
             return True
         if is_later:
-            self._store.set_expiry_entry(make_expiry_entry(own_ms, name), True)
+            add_expiry_entry(space, name, own_ms)
         return False
 
     def _look_at_fields(self, name: bytes, now_ms: int, step: Step) -> None:
@@ -113,7 +118,7 @@ class ExpiringKeys:
         if isinstance(value, Collection) and has_deadlines(value):
             next_ms = Hash(self._space, value).next_deadline
             if next_ms > now_ms:
-                self._store.set_expiry_entry(make_expiry_entry(next_ms, name), True)
+                add_expiry_entry(self._space, name, next_ms)
             elif next_ms:
                 self._expire_fields(name, now_ms, step)
 
@@ -130,4 +135,4 @@ class ExpiringKeys:
             reclaim(space, name, record, GENERIC, b"del")
         elif then:
             next_ms = then if space.features.work_steps else max(then, now_ms + 1)
-            self._store.set_expiry_entry(make_expiry_entry(next_ms, name), True)
+            add_expiry_entry(space, name, next_ms)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.own_keys import all_keys
 from balsadb.kv.store.databases import DATABASES
-from balsadb.kv.store.structure import Flaw, check_structure
+from balsadb.kv.store.structure import Flaw, check_expiry_index, check_structure
 
 
 class Statistics:
@@ -66,5 +66,6 @@ class Statistics:
 
     def flaws(self) -> list[Flaw]:
         """Check the structure of the state, with a full scan."""
-        store = self._space.store
-        return check_structure(store.sorted_items(), self._space.databases, store.key_count.exact())
+        store, databases = self._space.store, self._space.databases
+        flaws = check_structure(store.sorted_items(), databases, store.key_count.exact())
+        return flaws + check_expiry_index(store.deadlines, databases)

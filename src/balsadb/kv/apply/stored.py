@@ -259,6 +259,23 @@ class _Removals(StatePart):
         return (data,) if data else ()
 
 
+class _Pruning(StatePart):
+    """The position and the counts of `kv.apply.pruning`."""
+
+    def load(self, space: Keyspace, source: StoredState) -> None:
+        databases, stored = space.databases, source.metadata.pruning
+        databases.unpruned, databases.expiry_entries, databases.extended_ttls = stored or (b"", 0, 0)
+
+    def fields(self, space: Keyspace) -> Fields:
+        return {"pruning": self.digest(space) or None}
+
+    def digest(self, space: Keyspace) -> tuple[object, ...]:
+        databases = space.databases
+        if databases.unpruned == b"":
+            return ()
+        return databases.unpruned, databases.expiry_entries, databases.extended_ttls
+
+
 def all_parts(safeguards: Safeguards) -> list[StatePart]:
     """Return the parts in the order in which they are loaded. The digest's format depends on it."""
     return [
@@ -274,4 +291,5 @@ def all_parts(safeguards: Safeguards) -> list[StatePart]:
         _LargeRequests(),
         _Shards(),
         _Removals(),
+        _Pruning(),
     ]

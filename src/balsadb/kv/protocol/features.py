@@ -213,6 +213,8 @@ class Features:
         """Removed keys leave a trace for WATCH (`kv.state.removals`). Before, all missing keys are alike."""
         self.restore_gap = level >= LEVEL_8
         """Revisions jump in a restore. Nodes that different releases restore must begin at the same index."""
+        self.pruned_expiry_index = level >= LEVEL_8
+        """Stale entries leave the expiry index before they are due (`kv.apply.pruning`)."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
 

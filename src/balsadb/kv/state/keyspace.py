@@ -27,6 +27,7 @@ from balsadb.kv.protocol.event_classes import FOLLOWED, GENERIC, KEYEVENT, KEYSP
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LONG_ROOT_BYTES
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Publication, Reply
 from balsadb.kv.state import checksum
+from balsadb.kv.state.expiry_entries import add_expiry_entry, drop_expiry_entry, end_ttl
 from balsadb.kv.state.observations import Observations
 from balsadb.kv.state.page_ownership import check_key, drop_pages
 from balsadb.kv.state.removals import Removals
@@ -39,7 +40,6 @@ from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX, RecordSpace
 from balsadb.kv.store.databases import DATABASES, Databases
 from balsadb.kv.store.edited_string import EditedString
-from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.headers import header_of
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import needs_no_escape, quoted
@@ -328,7 +328,8 @@ class Keyspace(RecordSpace):
         # `name`, inlined
         name = self._prefix + key if self.generation else key if key_size and key[0] != 0xFF else quoted(key)
         if direct is None or not (self._plain or _count_string(self.databases, self.database, direct, name)):
-            self.put(name, value, 0)
+            if former_ms := self.put(name, value, 0):
+                end_ttl(self, name, former_ms)
             return None
         if self.observed.every or self.observed.awaited:
             self.observed.note(name, self.position)
@@ -343,16 +344,21 @@ class Keyspace(RecordSpace):
             self.fold_checksum_input()
         return None
 
-    def put(self, name: bytes, value: Value, deadline_ms: int) -> None:
-        """Set the record of a storage key without any check, and free the old value's pages."""
+    def put(self, name: bytes, value: Value, deadline_ms: int) -> int:
+        """Set the record of a storage key without any check, and free the old value's pages.
+
+        Return the old expiry time; 0 if there was none, or if the old record was not read.
+        """
         self.meter.add(1)
         old: Value | None = b""  # where no count depends on the old record, it is not read
         had_ttl = False
+        former_ms = 0
         if self._plain:
             had_ttl = self._has_ttls and self.store.ends_ttl(name)
         elif self._has_ttls or not self.databases.is_plain(self.database):
             cell = self.records.peek(name)
-            old, had_ttl = (None, False) if cell is None else (cell.value, cell.deadline_ms != 0)
+            old, former_ms = (None, 0) if cell is None else (cell.value, cell.deadline_ms)
+            had_ttl = former_ms != 0
         # The pages stay if the new value is the same collection with another expiry time.
         if isinstance(old, Collection) and old is not value:
             has_its_id = isinstance(value, Collection) and value.collection_id == old.collection_id
@@ -361,6 +367,7 @@ class Keyspace(RecordSpace):
         self.writable.write(name, value, self.index, self.position, deadline_ms)
         self._changed(name, old, had_ttl, value, deadline_ms)
         self.add_effect((self.database, self.key(name), noted(value), deadline_ms))
+        return former_ms
 
     def _changed(
         self,
@@ -432,7 +439,7 @@ class Keyspace(RecordSpace):
         """Add a hash to the expiry index, so that up to `fields` more fields expire from `deadline_ms` on."""
         if deadline_ms:
             self.state.step_costs.written += EXPIRY_WORK + FIELD_WORK * fields
-            self.writable.set_expiry_entry(make_expiry_entry(deadline_ms, self.name(key)), True)
+            add_expiry_entry(self, self.name(key), deadline_ms)
 
     def _move_expiry_entry(self, name: bytes, former_ms: int, deadline_ms: int) -> None:
         if deadline_ms and deadline_ms != former_ms:
@@ -440,12 +447,13 @@ class Keyspace(RecordSpace):
         if 0 < former_ms < deadline_ms and self.features.lazy_expiry_index:
             # Extending a TTL is common, so save a write: the old expiry index entry stays, and is moved to
             # the new expiry time when it comes due.
+            self.databases.extended_ttls += 1
             return
         if former_ms != deadline_ms:
             if former_ms:
-                self.writable.set_expiry_entry(make_expiry_entry(former_ms, name), False)
+                drop_expiry_entry(self, name, former_ms)
             if deadline_ms:
-                self.writable.set_expiry_entry(make_expiry_entry(deadline_ms, name), True)
+                add_expiry_entry(self, name, deadline_ms)
 
     def remove_all(self, former: dict[bytes, Record]) -> ErrorReply | None:
         """Delete keys atomically, given their records or headers; return the error reply if that fails."""
@@ -467,7 +475,7 @@ class Keyspace(RecordSpace):
         self.writable.remove(name)
         self._changed(name, value, deadline_ms != 0, None, 0)
         if deadline_ms:
-            self.writable.set_expiry_entry(make_expiry_entry(deadline_ms, name), False)
+            drop_expiry_entry(self, name, deadline_ms)
         key = self.key(name)
         if self.features.traced_removals:
             self.removals.note_key(self.database, key)

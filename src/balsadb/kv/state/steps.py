@@ -12,7 +12,7 @@ from balsadb.kv.protocol.features import Features
 from balsadb.kv.protocol.limits import STEP_WORK
 from balsadb.kv.store.database_view import RecordSpace
 
-_VISIT_WORK: Final = 10
+VISIT_WORK: Final = 10
 ELEMENT_WORK: Final = 32
 """Adding an item to a B+-tree, or removing one."""
 REMOVAL_WORK: Final = 6
@@ -45,7 +45,7 @@ class Step:
         """Count a key of `size` bytes that a scan has reached."""
         self._keys += 1
         self._bytes += size
-        self.work += _VISIT_WORK + min(size // _UNIT_BYTES, STEP_WORK)
+        self.work += VISIT_WORK + min(size // _UNIT_BYTES, STEP_WORK)
 
     @property
     def is_over(self) -> bool:

@@ -12,6 +12,7 @@ from balsadb.kv.protocol.errors import (
 )
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.state.expiry_entries import end_ttl
 from balsadb.kv.state.keyspace import Keyspace, noted
 from balsadb.kv.store.edited_string import String
 from balsadb.kv.store.records import INDEX, VALUE, Record, deadline_of
@@ -41,7 +42,9 @@ def write_all(space: Keyspace, values: Mapping[bytes, bytes]) -> ErrorReply | No
         return OVER_BUDGET
     space.spent = spent
     for key, value in values.items():
-        space.put(space.name(key), value, 0)
+        name = space.name(key)
+        if former_ms := space.put(name, value, 0):
+            end_ttl(space, name, former_ms)
     return None
 
 

@@ -48,6 +48,8 @@ class Databases:
 
     __slots__ = (
         "counts_bytes",
+        "expiry_entries",
+        "extended_ttls",
         "generations",
         "is_shared",
         "keys",
@@ -60,6 +62,7 @@ class Databases:
         "stale",
         "total_size",
         "unmeasured",
+        "unpruned",
         "volatile",
     )
 
@@ -83,6 +86,12 @@ class Databases:
         self.volatile: list[int] = [0] * DATABASES
         """Number of keys with a TTL in each database. Too high until blind writes are checked
         (`RecordSpace.settle_ttls`), so only what runs under a memory limit may depend on it."""
+        self.unpruned: bytes | None = b""
+        """Where in the expiry index the current pass of `kv.apply.pruning` continues; None between passes."""
+        self.expiry_entries = 0
+        """An upper bound of the number of entries in the expiry index before `unpruned`."""
+        self.extended_ttls = 0
+        """How many deletions from the expiry index may yet miss, because a TTL was extended."""
         self.limited = 0
         """A bit for each database that is under a memory limit."""
         self.counts_bytes = False
@@ -102,6 +111,8 @@ class Databases:
         self.unmeasured, self.volatile = other.unmeasured, other.volatile
         self.limited, self.counts_bytes, self.sizes = other.limited, other.counts_bytes, other.sizes
         self.total_size, self.resizes, self.stale = other.total_size, other.resizes, other.stale
+        self.unpruned = other.unpruned
+        self.expiry_entries, self.extended_ttls = other.expiry_entries, other.extended_ttls
 
     def copy(self) -> Databases:
         """Return an instance that no later change of this one affects."""
@@ -176,6 +187,15 @@ class Databases:
     def count_volatile(self, database: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's count of keys with a TTL."""
         self.volatile = self._added(self.volatile, database, count)
+
+    def count_expiry_entry(self, entry: bytes, count: int, may_miss: bool = False) -> None:
+        """Count an entry that was added to the expiry index (1), or deleted from it (-1)."""
+        unpruned = self.unpruned
+        if unpruned is None or entry < unpruned:
+            if may_miss and self.extended_ttls > 0:
+                self.extended_ttls -= 1
+            else:
+                self.expiry_entries += count
 
     def count_bytes(self, database: int, count: int) -> None:
         """Add `count`, which may be negative, to a database's size."""
@@ -261,6 +281,7 @@ class Databases:
         empty = Databases()
         empty.set_limited(self.limited)
         empty.last_id, empty.unmeasured, empty.resizes = self.last_id, self.unmeasured, self.resizes + 1
+        empty.unpruned = self.unpruned
         self.take(empty)
 
     def plain(self) -> Plain:

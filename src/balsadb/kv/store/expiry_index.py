@@ -4,7 +4,8 @@ An *expiry entry* is an expiry time (8 bytes, big endian) followed by a key. It 
 and may be stale. A command that has read the key's old record deletes the old entry. A SET that has not read
 the old record leaves the entry, which is discarded when it is due and the record has another expiry time
 (rule C1). Extending a TTL also leaves the entry, which is moved to the record's expiry time when it is due.
-The set of entries depends only on the log, so all replicas delete the same keys at the same log index.
+If many entries are stale, `kv.apply.pruning` does both earlier. The set of entries depends only on the log,
+so all replicas delete the same keys at the same log index.
 
     near      the earliest entries, sorted, at most NEAR_MAX        -> due -> checked and deleted
     changes   entries added or deleted since the last checkpoint    -> freeze -> a checkpoint
@@ -81,6 +82,9 @@ class ExpiryIndex:
         self._far: list[bytes] | None = None
         """A heap that includes every unwritten entry that sorts after the cached range (`_near`), so that
         `refill` need not search all changes each time. None until `refill` needs it."""
+        self._ahead: list[bytes] | None = None
+        """The same for `slice`, with the unwritten entries from `_ahead_start` on."""
+        self._ahead_start = b""
         self._changes: dict[bytes, bool] = {}
         self._fresh: set[bytes] = set()
         """Added entries that are certainly in no earlier checkpoint. If such an entry is deleted again, as
@@ -102,6 +106,8 @@ class ExpiryIndex:
             if entry not in self._changes:
                 self._fresh.add(entry)
             self._shrink()
+        if self._ahead is not None:
+            heappush(self._ahead, entry)
         self._changes[entry] = True
 
     def drop(self, entry: bytes) -> None:
@@ -177,11 +183,7 @@ class ExpiryIndex:
         end = found[-1] + b"\0" if len(found) == REFILL_ENTRIES else _END
         far = self._far
         if far is None:
-            far = [
-                entry for layer in layers for entry, present in layer.items() if present and entry >= start
-            ]
-            heapify(far)
-            self._far = far
+            far = self._far = _heap_of(layers, start)
         known: list[bytes] = []
         while far and far[0] < end:
             entry = heappop(far)
@@ -203,6 +205,30 @@ class ExpiryIndex:
             if cleared:
                 return layers, True
         return layers, False
+
+    def slice(self, start: bytes, count: int) -> list[bytes]:
+        """Return the first `count` entries from `start` on, whatever is cached or written."""
+        layers, hidden = self._layers()
+        ahead = self._ahead
+        if ahead is None or start < self._ahead_start:
+            ahead = self._ahead = _heap_of(layers, start)
+        self._ahead_start = start
+        known: list[bytes] = []
+        while ahead and len(known) < count:
+            entry = heappop(ahead)
+            if entry >= start and (not known or entry != known[-1]) and _exists(layers, entry, False):
+                known.append(entry)
+        for entry in known:
+            heappush(ahead, entry)
+        while not hidden:
+            found = self._base.expiry_entries(start, count)
+            # The unwritten changes have decided about the entries that they name.
+            known += [entry for entry in found if not any(entry in layer for layer in layers)]
+            known.sort()
+            if len(found) < count or (len(known) >= count and known[count - 1] <= found[-1]):
+                break
+            start = found[-1] + b"\0"
+        return known[:count]
 
     def __iter__(self) -> Iterator[bytes]:
         """Yield all entries in order. The index must not change during the iteration."""
@@ -232,7 +258,14 @@ class ExpiryIndex:
     def written(self) -> None:
         """Record that the oldest unwritten checkpoint is now on disk."""
         self._frozen.popleft()
-        self._far = None
+        self._far = self._ahead = None
+
+
+def _heap_of(layers: list[dict[bytes, bool]], start: bytes) -> list[bytes]:
+    """Return a heap of the entries from `start` on that any of the `layers` has added."""
+    heap = [entry for layer in layers for entry, present in layer.items() if present and entry >= start]
+    heapify(heap)
+    return heap
 
 
 def _exists(layers: list[dict[bytes, bool]], entry: bytes, on_disk: bool) -> bool:

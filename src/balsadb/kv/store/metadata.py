@@ -81,10 +81,13 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The encoded shard map (`kv.protocol.shard_map`). From here on, trailing empty fields are not stored."""
     removals: bytes = b""
     """The encoded trace of removed keys (`kv.state.removals`)."""
+    pruning: tuple[bytes | None, int, int] | None = None
+    """`unpruned`, `expiry_entries` and `extended_ttls` of `Databases`; None before the first pass."""
 
 
 _DECODER: Final = Decoder(StateMetadata)
 _FIELDS_WITHOUT_ROBUST: Final = StateMetadata.__struct_fields__.index("checksum")
+_FIELDS_WITHOUT_SHARDS: Final = StateMetadata.__struct_fields__.index("shards")
 
 
 def decode_metadata(data: bytes) -> StateMetadata:
@@ -105,9 +108,10 @@ def encode_metadata(metadata: StateMetadata) -> bytes:
     """Encode metadata for a checkpoint."""
     if metadata.version <= STATE_VERSION_WITHOUT_ROBUST:
         return msgspec.msgpack.encode(msgspec.structs.astuple(metadata)[:_FIELDS_WITHOUT_ROBUST])
-    if metadata.removals:
-        return msgspec.msgpack.encode(metadata)
-    return msgspec.msgpack.encode(msgspec.structs.astuple(metadata)[: -1 if metadata.shards else -2])
+    fields = list(msgspec.structs.astuple(metadata))
+    while len(fields) > _FIELDS_WITHOUT_SHARDS and not fields[-1]:
+        fields.pop()
+    return msgspec.msgpack.encode(fields)
 
 
 def version_of(users: bytes, level: int) -> int:

@@ -52,6 +52,15 @@ def check_structure(records: Iterable[tuple[bytes, Record]], databases: Database
     return flaws
 
 
+def check_expiry_index(entries: Iterable[bytes], databases: Databases) -> list[Flaw]:
+    """Return a flaw if the expiry index has entries that are not counted, and so would never be pruned."""
+    unpruned, counted = databases.unpruned, databases.expiry_entries
+    found = sum(1 for entry in entries if unpruned is None or entry < unpruned)
+    if found <= counted:
+        return []
+    return [Flaw(None, None, f"{found} expiry index entries are stored, and {counted} are counted")]
+
+
 class _DatabaseCheck:
     """Holds the roots of all collections with pages, and the outlines of one collection's pages."""
 

@@ -2,14 +2,15 @@
 
 While any node has clients, each tick pays for one step's work, which is about a quarter of the tick. A step
 that took more, because one key did, is paid off before the next. Without clients, steps follow each other
-without a pause. Expiry also gets the work that writers cause, so that they can't outrun it.
+without a pause. Expiry, or else the pruning of its index, also gets the work that writers cause, so that they
+can't outrun it.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.apply.background import EXPIRING, JOBS, STEP, STEP_SIZE_MAX, Job, Progress
+from balsadb.kv.apply.background import EXPIRING, JOBS, PRUNING, STEP, STEP_SIZE_MAX, Job, Progress
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.errors import skipped, undone
 from balsadb.kv.protocol.limits import STEP_WORK
@@ -110,12 +111,13 @@ class Pacer:
         self._has_due = len(due) > 0
         self._note_clients(self._has_due)
         leads = self._node.role is Role.LEADER and machine.applied_term == self._node.term
-        if not (leads and EXPIRING in due):
+        behind = EXPIRING if EXPIRING in due else PRUNING
+        if not (leads and behind in due):
             machine.state.step_costs.written = 0
         if not (leads and due):
             return
         if self._for_writers is None:
-            self._keep_up_with_writers()
+            self._keep_up_with_writers(behind)
         steps = len(self.in_flight) - int(self._for_writers is not None)
         if self._reports.are_all_idle:
             self._unpaid_work = 0
@@ -124,11 +126,11 @@ class Pacer:
         elif is_paid and not steps and self._slices.seconds() >= self._pause_until:
             self._propose(due[0], 1)
 
-    def _keep_up_with_writers(self) -> None:
+    def _keep_up_with_writers(self, job: Job) -> None:
         costs = self._machine.state.step_costs
         if size := min(costs.written // STEP_WORK, STEP_SIZE_MAX):
             costs.written -= size * STEP_WORK
-            self._for_writers = self._write(EXPIRING, size)
+            self._for_writers = self._write(job, size)
 
     def _find_due(self) -> list[Job]:
         machine = self._machine
@@ -136,7 +138,7 @@ class Pacer:
         deadline_ms = machine.store.deadlines.next_ms
         paused_ms = machine.safeguards.expiry_paused_ms
         has_expired = deadline_ms is not None and max(deadline_ms, paused_ms) <= machine.log_time_ms
-        progress = Progress(machine.databases, machine.state, has_expired)
+        progress = Progress(machine.databases, machine.state, machine.store, has_expired)
         return [
             job
             for job in self._jobs

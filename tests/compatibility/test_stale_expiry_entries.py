@@ -1,0 +1,45 @@
+"""The stale entries that 0.7.0 has left in the expiry index are deleted after the upgrade."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, closing
+
+import pytest
+
+from balsadb.cli.inspect import _machine
+from balsadb.kv.store.expiry_index import make_expiry_entry
+from balsadb.testing import LocalCluster
+from compatibility.recording import FAR_MS
+from compatibility.releases import serve_of, sources
+from compatibility.test_going_back import checkpoint, twin
+from e2e.load import Connection
+from kit.waiting import wait_until
+
+KEYS = [b"price:%d" % number for number in range(2_000)]
+RENEWALS = 50
+RENEW = b"for _, key in ipairs(KEYS) do redis.call('SET', key, 1) redis.call('PEXPIREAT', key, ARGV[1]) end"
+
+
+def stored_entries(cluster):
+    checkpoint(cluster)
+    with _machine(str(cluster.nodes[1].data_dir)) as machine:
+        assert machine.statistics.flaws() == []
+        return list(machine.store.deadlines)
+
+
+@pytest.mark.slow
+@pytest.mark.extra
+def test_only_the_entries_of_live_keys_are_left(tmp_path):
+    release = sources("0.7.0", tmp_path / "release")
+    with ExitStack() as stack:
+        older = stack.enter_context(LocalCluster(1, directory=tmp_path / "data", command=serve_of(release)))
+        with closing(Connection(older.nodes[1].client_address)) as connection:
+            for deadline_ms in range(FAR_MS - RENEWALS, FAR_MS + 1):
+                assert connection.call(b"EVAL", RENEW, b"%d" % len(KEYS), *KEYS, b"%d" % deadline_ms) is None
+        assert len(stored_entries(older)) == len(KEYS) + 100_000
+        older.stop(1)
+        newer = twin(stack, older, **{"auto-finish-upgrades": True})
+        newer.start(1)
+        newer.wait_ready()
+        live = sorted(make_expiry_entry(FAR_MS, key) for key in KEYS)
+        wait_until(lambda: stored_entries(newer) == live, 120, "the index is pruned", every=1)
