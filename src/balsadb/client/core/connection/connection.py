@@ -87,7 +87,7 @@ class Connection:
         """Why the connection has ended, while it is PROBING."""
         self._context = context
         self._deadline = context.now + context.options.connect_timeout  # of CONNECTING and PROBING
-        self._state_commands: list[bytes] = []  # the part of the handshake that restores the state
+        self._last: Resumption | None = None
         self._optional: list[bytes] = []  # the commands of the handshake that the node may reject
         self._suspected_at = -inf
         self._has_plain = False  # whether a call that can't be retried was sent since it was last idle
@@ -120,15 +120,15 @@ class Connection:
     def begin_handshake(self, handshake: Handshake, asks: list[bytes], last: Resumption | None) -> None:
         """Send the handshake. `asks` are the commands that an older node may reject."""
         self.enter(State.NEGOTIATING if handshake.for_older else State.GREETING)
-        self._state_commands = handshake.state if last is None else [*handshake.state, last.command]
+        self._last = last
         self._optional = asks if last is None or last.is_needed else [*asks, last.command]
-        self._greet(handshake.logins + asks + ([] if handshake.for_older else self._state_commands))
+        self._greet(handshake.logins + asks + ([] if handshake.for_older else self._state_of(handshake)))
 
     def continue_handshake(self, handshake: Handshake) -> bool:
         """Send the next part of the handshake if that is due, and tell whether all of it has succeeded."""
         if self.state is State.NEGOTIATING and not self.greetings:
             self.enter(State.GREETING)
-            self._greet(([] if self.dialect.tag else handshake.for_older) + self._state_commands)
+            self._greet(([] if self.dialect.tag else handshake.for_older) + self._state_of(handshake))
         return not self.greetings and self.state is not State.CLOSED
 
     def logged_in(self, asks: list[bytes]) -> None:
@@ -143,6 +143,9 @@ class Connection:
         """Note that the node belongs to the client's shard, whose log is `history`."""
         self.history = history
 
+    def _state_of(self, handshake: Handshake) -> list[bytes]:
+        return handshake.state if self._last is None else [*handshake.state, self._last.command]
+
     def _greet(self, commands: list[bytes]) -> None:
         if commands:
             self.greetings.extend(commands)
@@ -153,6 +156,7 @@ class Connection:
         command = self.greetings.popleft()
         if isinstance(reply, ErrorReply):
             rejected = read_rejection(reply.text, is_login(command))
+            rejected.is_of_resumption = self._last is not None and command == self._last.command
             if rejected.error is None or command not in self._optional:
                 return rejected
             self.dialect.needs_login = demands_login(reply)

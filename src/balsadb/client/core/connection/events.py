@@ -122,3 +122,5 @@ class Rejected(HandshakeReply):
         self.reason = reason
         self.error = error
         """What the calls fail with if the other servers agree; None if the cause is temporary."""
+        self.is_of_resumption = False
+        """True if the node has accepted all but a subscriber's position."""

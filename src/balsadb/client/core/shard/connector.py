@@ -47,6 +47,7 @@ class Connector:
         self._asks = [] if context.options.heartbeat_timeout is None else [ASK_FOR_TAG, ASK_FOR_HEARTBEATS]
         if context.options.read_leases:
             self._asks.append(ASK_FOR_LEASES)
+        self._not_resumed: list[Address] = []  # each time that a server has refused a subscriber's position
         self._speaks_tls: dict[Address, bool] = {}  # the results of probes
         self._closed_by: Address | None = None  # the server that has just closed a listener's connection
 
@@ -108,6 +109,7 @@ class Connector:
         if not connection.continue_handshake(self.handshake):
             return
         self.was_shut_out = False
+        self._not_resumed = []
         self._cursor.reached(connection.address)
         self._connections.opened(connection)
         has_dropped_listener = connection.address == self._closed_by
@@ -119,6 +121,7 @@ class Connector:
         """Try the other servers before failing: during a password rotation, some may accept this password."""
         if event.error is not None:
             self._connections.rejections[connection.address] = event.error
+            self._not_resumed += [connection.address] * event.is_of_resumption
         self.failed(connection, Failure.TEMPORARY, event.reason, is_gone)
 
     def failed(self, connection: Connection, failure: Failure, reason: str, is_gone: bool = False) -> None:
@@ -136,14 +139,16 @@ class Connector:
         rejections = self._connections.rejections
         # A few servers that reject the login may be of another cluster.
         are_few = self._cursor.shard.is_minority(frozenset(rejections))
+        # A subscriber tries the others once more, and does not wait for servers that may never answer.
+        are_few = are_few and len(self._not_resumed) == len(set(self._not_resumed))
         if not rejections or (are_few and not self._context.options.fail_fast):
             return False
-        error = next(iter(rejections.values()))
-        self._rule.shut_out(error)
+        self._rule.shut_out(next(iter(rejections.values())))
+        is_not_kept, self._not_resumed = bool(self._not_resumed), []
         rejections.clear()
         self.was_shut_out = True
         if self._connections.listener is not None:
-            self._connections.listener.shut_out(error.code == "COMPACTED")
+            self._connections.listener.shut_out(is_not_kept)
         return True
 
     def _fail_fast(self) -> bool:
