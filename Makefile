@@ -176,7 +176,7 @@ outages: $(TOOLS)
 	PYTHONPATH=tests unshare -rm $(BIN)/python -m outages $(NAMES) $(if $(PAGE),--page $(PAGE))
 
 # Looks for leaks in the compiled package, then runs real programs on it for an hour, with a fault every minute.
-# MINUTES=10 runs for less, and ONLY=leaks or ONLY=faults runs one phase. The reports and plots are in build/soak/.
+# MINUTES=10 runs for less, and ONLY=leaks, overload or faults runs one phase. The results are in build/soak/.
 soak: $(NATIVE_READY)
 	PYTHONPATH=tests $(NATIVE)/bin/python -m soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(ONLY),--only $(ONLY))

@@ -1,7 +1,7 @@
 """Wraps a node or the proxy in the phase with faults (`soak.launch`).
 
 It scales a node's limits down, and keeps the number of allocated Python objects up to date in DIRECTORY/PID.
-That number shows a leak long before the resident size does.
+That number shows a leak long before the resident size does. It also measures stalls (`soak.stalls`).
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import time
 
 from soak import limits
 from soak.launch import Launch
+from soak.stalls import StallMeter
 
 REPORT_SECONDS = 1.0
 TRIM_SECONDS = 1.0
@@ -57,4 +58,4 @@ if __name__ == "__main__":
     if launch.is_node:
         limits.scale_down()
     threading.Thread(target=report_heap, args=(launch.path,), daemon=True).start()
-    launch.run(keep_trimming if launch.is_node else collect_garbage)
+    launch.run(StallMeter(launch.path).watch, keep_trimming if launch.is_node else collect_garbage)

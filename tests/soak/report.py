@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from soak.deployment import MORTAL
 from soak.growth import FLOOR, grows, quantile, thirds
 from soak.loads.load import Load
 from soak.series import KINDS, Name, Series
+from soak.stalls import Stall
 
 WARM_UP_SHARE = 0.25
 WARM_UP_SECONDS_MIN = 330
@@ -67,3 +68,8 @@ def loads_table(loads: Iterable[Load]) -> str:
         times = [1000 * quantile(load.latencies, share) if load.latencies else "" for share in (0.5, 0.99, 1)]
         rows.append((load.name, load.checked, load.cut_off, *times))
     return table(rows)
+
+
+def stalls_table(stalls: Mapping[str, Stall]) -> str:
+    rows = [(name, 1000 * stall.seconds, 1000 * stall.cpu_seconds) for name, stall in stalls.items()]
+    return table([("longest stall of the event loop", "ms", "ms of CPU time"), *rows])

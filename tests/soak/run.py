@@ -23,6 +23,7 @@ from soak.loads.load import Load
 from soak.logs import check_log, count_events
 from soak.plots import plot_all
 from soak.sampler import Sampler, read_samples
+from soak.stalls import Stall
 
 SAMPLE_SECONDS = 3.0
 
@@ -38,6 +39,7 @@ class Soak:
     findings: list[str] = field(default_factory=list)
     _figures: dict[str, object] = field(default_factory=dict)
     _fault_times: list[float] = field(default_factory=list)
+    _stalls: dict[str, Stall] = field(default_factory=dict)
     _loads: Sequence[Load] = ()
 
     def run(self) -> str:
@@ -87,6 +89,7 @@ class Soak:
             finally:
                 over.set()
                 thread.join()
+                self._stalls = sampler.stalls()
                 took = time.monotonic() - began
                 self._figures |= {"minutes": took / 60, "CPU, % of a core": 100 * sampler.cpu_seconds / took}
 
@@ -141,6 +144,7 @@ class Soak:
             [
                 report.table([("seed", str(self.seed)), *self._figures.items()]),
                 report.loads_table(self._loads),
+                report.stalls_table(self._stalls),
                 report.series_table(judged) if is_judged else "The run is too short to judge growth.",
                 "\n".join([f"{len(self.findings)} findings", *self.findings]),
             ]

@@ -21,6 +21,7 @@ from soak.files import deleted_bytes, descriptors, file_sizes
 from soak.growth import quantile
 from soak.loads.load import Load
 from soak.series import Name, Series
+from soak.stalls import Stall, longest_stall
 
 ASK_SECONDS = 1.0
 LATENCY_SECONDS = 30.0
@@ -49,6 +50,8 @@ class Sampler:
         self._began = self._latency_at = time.monotonic()
         self._cpu: dict[int, tuple[float, float]] = {}
         self._file_names: set[str] = set()
+        self._servers: dict[str, set[int]] = {}
+        """The processes that each node and the proxy have had."""
         self.cpu_seconds = 0.0
         """CPU time of all processes since their first sample, including their children."""
 
@@ -58,11 +61,18 @@ class Sampler:
             samples += self._status(node)
         print(json.dumps([round(time.monotonic() - self._began, 1), samples]), file=self._file, flush=True)
 
+    def stalls(self) -> dict[str, Stall]:
+        """Return the longest stall so far of each node and of the proxy."""
+        directory = self._deployment.scratch / "heaps"
+        return {owner: longest_stall(directory, pids) for owner, pids in self._servers.items()}
+
     def _processes(self) -> Samples:
         deployment = self._deployment
         pids = {f"node {node.id}": node.pid for node in deployment.cluster.nodes.values() if node.running}
         pids |= {f"shard node {node.id}": node.pid for node in deployment.shard.running}
         pids["proxy"] = deployment.proxy.process.pid
+        for owner, pid in pids.items():
+            self._servers.setdefault(owner, set()).add(pid)
         pids |= {f"{load.name} worker": load.worker.pid for load in self._loads if load.worker}
         for owner, pid in pids.items():
             with contextlib.suppress(psutil.Error):

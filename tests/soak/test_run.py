@@ -27,5 +27,6 @@ def test_a_short_run_checks_every_load_and_finds_nothing(tmp_path):
     assert run.returncode == 0, run.stdout + run.stderr
     assert re.search(r"^faults +[1-9]", run.stdout, re.MULTILINE)
     assert re.search(r"^Celery \(proxy\) +[1-9]", run.stdout, re.MULTILINE)
+    assert re.search(r"^longest stall of the event loop.*\nnode 1 +[1-9]", run.stdout, re.MULTILINE)
     assert {"report.txt", "processes.svg", "files.svg"} <= set(os.listdir(tmp_path))
     assert "event=started" in (tmp_path / "logs" / "node-1.log").read_text()
