@@ -261,6 +261,23 @@ def test_a_consumer_in_use_is_found_without_a_search(fed, number):
     assert len(compared) == 1
 
 
+def test_a_transaction_copies_only_the_consumers_that_it_changes(fed):
+    def stream():
+        return find(fed.machine._space, b"s")._collection
+
+    def records(collection):
+        return [consumer._stored for consumer in streams.all_consumers(collection)]
+
+    crowd(fed, "s", range(200))
+    copy = stream().copy()
+    before, encoded = records(stream()), copy.encode()
+    fed.batch("EXEC 2", "XADD s 1-0 f v", "XREADGROUP GROUP g c7 STREAMS s >")
+    assert [old[0] for old, new in zip(before, records(stream()), strict=True) if old is not new] == [b"c7"]
+    fed.batch("XCLAIM s g c8 0 1-0", "XGROUP DELCONSUMER s g c9", "XGROUP CREATECONSUMER s g new")
+    assert fed.read("XPENDING s g")[3] == [[b"c8", b"1"]]
+    assert copy.encode() == encoded
+
+
 def test_consumers_are_told_apart_when_their_places_differ_or_change(fed):
     crowd(fed, "s", range(40))
     crowd(fed, "t", reversed(range(40)))

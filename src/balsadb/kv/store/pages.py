@@ -51,6 +51,9 @@ UNFINISHED_INDEX: Final = 8
 SETTLED_INDEX: Final = 9
 """Likewise, while an index has the layout of feature level 6 and no segment to merge or compact."""
 
+_EXTRA_DEPTH: Final = 4
+"""Copies of a collection share the lists that are nested deeper than this in `Collection.extra`, so those
+must be replaced instead of modified. They are the consumers of a stream, which may be very many."""
 _LEAF, _BRANCH, _COLLECTION = range(3)
 _NOTHING: Final[list[Any]] = []
 """A shared empty list for pages that have no keys or no values. It must never be modified. Without it, each
@@ -135,8 +138,11 @@ Value: TypeAlias = bytes | Page
 """A record's value: a string or a page."""
 
 
-def _copied(items: list[Any]) -> list[Any]:
-    return [_copied(item) if type(item) is list else item for item in items]
+def _copied(items: list[Any], depth: int) -> list[Any]:
+    """Return a copy of nested lists that shares those below `depth` levels."""
+    if depth == 1:
+        return items.copy()
+    return [_copied(item, depth - 1) if type(item) is list else item for item in items]
 
 
 def weight(value: Any) -> int:
@@ -375,7 +381,7 @@ class Collection(Page):
         copy.collection_id, copy.next_number, copy.pages = self.collection_id, self.next_number, self.pages
         copy.item_bytes = self.item_bytes
         if self.extra:
-            copy.extra = _copied(self.extra)
+            copy.extra = _copied(self.extra, _EXTRA_DEPTH)
         return copy
 
     def plain(self) -> list[Any]:

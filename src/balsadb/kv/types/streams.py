@@ -122,7 +122,7 @@ def outline(collection: Collection) -> list[Any]:
 
 def all_consumers(collection: Collection) -> list[Consumer]:
     """Return the consumers of all groups of a stream."""
-    return [Consumer(stored) for group in collection.extra[_GROUPS] for stored in group[_CONSUMERS]]
+    return [one for group in collection.extra[_GROUPS] for one in _views(group[_CONSUMERS])]
 
 
 def group_progress(collection: Collection, name: bytes) -> tuple[bytes, int] | None:
@@ -314,12 +314,22 @@ class Stream:
 
 
 class Consumer:
-    """A view of one consumer of a group."""
+    """A view of one consumer of a group. It is valid until a consumer of that group is deleted."""
 
-    __slots__ = ("_stored",)
+    __slots__ = ("_consumers", "_place")
 
-    def __init__(self, stored: list[Any]) -> None:
-        self._stored = stored
+    def __init__(self, consumers: list[list[Any]], place: int) -> None:
+        self._consumers = consumers
+        self._place = place
+
+    @property
+    def _stored(self) -> list[Any]:
+        return self._consumers[self._place]
+
+    def _set(self, field: int, value: int) -> None:
+        stored = self._stored.copy()  # copies of the stream share it
+        stored[field] = value
+        self._consumers[self._place] = stored
 
     @property
     def name(self) -> bytes:
@@ -335,7 +345,7 @@ class Consumer:
 
     @seen_ms.setter
     def seen_ms(self, value: int) -> None:
-        self._stored[_SEEN_MS] = value
+        self._set(_SEEN_MS, value)
 
     @property
     def active_ms(self) -> int:
@@ -345,13 +355,17 @@ class Consumer:
 
     @active_ms.setter
     def active_ms(self, value: int) -> None:
-        self._stored[_ACTIVE_MS] = value
+        self._set(_ACTIVE_MS, value)
 
     @property
     def pending_count(self) -> int:
         """Number of entries in this consumer's pending list."""
         found: int = self._stored[_PENDING_COUNT]
         return found
+
+
+def _views(consumers: list[list[Any]]) -> list[Consumer]:
+    return [Consumer(consumers, place) for place in range(len(consumers))]
 
 
 class PendingEntry:
@@ -409,12 +423,13 @@ class Group:
     @property
     def consumers(self) -> list[Consumer]:
         """All consumers, in the order of their creation."""
-        return [Consumer(stored) for stored in self._stored[_CONSUMERS]]
+        return _views(self._stored[_CONSUMERS])
 
     @property
     def busy_consumers(self) -> list[Consumer]:
         """The consumers that have pending entries, in the order of their creation."""
-        return [Consumer(stored) for stored in self._stored[_CONSUMERS] if stored[_PENDING_COUNT]]
+        consumers: list[list[Any]] = self._stored[_CONSUMERS]
+        return [Consumer(consumers, place) for place, one in enumerate(consumers) if one[_PENDING_COUNT]]
 
     @property
     def consumer_count(self) -> int:
@@ -441,23 +456,19 @@ class Group:
 
     def find_consumer(self, name: bytes) -> Consumer | None:
         """Return a consumer, or None."""
-        stored = self._stored_consumer(name)
-        return None if stored is None else Consumer(stored)
-
-    def _stored_consumer(self, name: bytes) -> list[Any] | None:
         consumers: list[list[Any]] = self._stored[_CONSUMERS]
         self.pending.count_looked(len(consumers) // _NAMES_A_LOOK)
         if len(consumers) > _NAMES_A_LOOK:
             return _find_cached(consumers, name, hash((self._collection.collection_id, self.name, name)))
-        for consumer in consumers:
-            if consumer[_CONSUMER_NAME] == name:
-                return consumer
+        for place in range(len(consumers)):
+            if consumers[place][_CONSUMER_NAME] == name:
+                return Consumer(consumers, place)
         return None
 
     def take_consumer(self, name: bytes, now_ms: int) -> Consumer:
         """Return a consumer, creating it if necessary."""
-        stored = self._stored_consumer(name)
-        return Consumer(self._add_consumer(name, now_ms, -1, 0) if stored is None else stored)
+        found = self.find_consumer(name)
+        return self._add_consumer(name, now_ms, -1, 0) if found is None else found
 
     def restore_consumer(
         self, name: bytes, seen_ms: int, active_ms: int, pending: list[tuple[bytes, int, int]]
@@ -471,11 +482,12 @@ class Group:
             self.by_consumer.add(_prefix(name) + id)
         self._add_consumer(name, seen_ms, active_ms, len(pending))
 
-    def _add_consumer(self, name: bytes, seen_ms: int, active_ms: int, pending_count: int) -> list[Any]:
+    def _add_consumer(self, name: bytes, seen_ms: int, active_ms: int, pending_count: int) -> Consumer:
+        consumers: list[list[Any]] = self._stored[_CONSUMERS]
         consumer: list[Any] = [name, seen_ms, active_ms, pending_count]
-        self._stored[_CONSUMERS].append(consumer)
+        consumers.append(consumer)
         self._collection.size += weight(consumer)
-        return consumer
+        return Consumer(consumers, len(consumers) - 1)
 
     def deliver(self, id: bytes, consumer: bytes, now_ms: int, times: int) -> None:
         """Add an entry to a consumer's pending list, and remove it from that of any other consumer."""
@@ -538,7 +550,7 @@ class Group:
 
     def drop_consumer(self, name: bytes) -> int:
         """Delete a consumer and its pending entries; return how many were pending."""
-        consumer = self._stored_consumer(name)
+        consumer = self.find_consumer(name)
         if consumer is None:
             return 0
         ids = self.of_consumer(name, FIRST, LAST, len(self.pending))
@@ -546,27 +558,26 @@ class Group:
             self.acknowledge(id)
         count = len(ids)
         release(self.pending.space.meter, ids)
-        self._stored[_CONSUMERS].remove(consumer)
-        self._collection.size -= weight(consumer)
+        self._collection.size -= weight(self._stored[_CONSUMERS].pop(consumer._place))
         return count
 
     def _count(self, name: bytes, change: int) -> None:
-        consumer = self._stored_consumer(name)
+        consumer = self.find_consumer(name)
         if consumer is not None:
-            consumer[_PENDING_COUNT] += change
+            consumer._set(_PENDING_COUNT, consumer.pending_count + change)
 
 
-def _find_cached(consumers: list[list[Any]], name: bytes, key: int) -> list[Any] | None:
+def _find_cached(consumers: list[list[Any]], name: bytes, key: int) -> Consumer | None:
     """Return a consumer from the place that `_places` has under `key`, or else search from the newest."""
     place = _places.get(key, len(consumers))
     if place < len(consumers) and consumers[place][_CONSUMER_NAME] == name:
-        return consumers[place]
+        return Consumer(consumers, place)
     for place in range(len(consumers) - 1, -1, -1):
         if consumers[place][_CONSUMER_NAME] == name:
             if len(_places) >= PLACES_MAX:
                 _places.clear()
             _places[key] = place
-            return consumers[place]
+            return Consumer(consumers, place)
     return None
 
 
