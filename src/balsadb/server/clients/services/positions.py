@@ -11,13 +11,13 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
 
-from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Publication, Push, Reply, Status
 from balsadb.kv.protocol.shard_map import Shard
 from balsadb.raft.types import Index
 from balsadb.replica.replica import Replica
 from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.services.patterns import Patterns
 from balsadb.server.clients.services.subscriptions import WORDS, Deliver, Kind, Subscriptions, opened_at
 
 RESUMED: Final = Status(b"RESUMED")
@@ -144,9 +144,8 @@ def _notice(client: ClientState, position: Position) -> bytes:
 
 def _matching(names: Names, messages: list[Publication]) -> list[tuple[Index, Kind, bytes, Push]]:
     """Return the messages for some subscriptions, each with its index and its subscription."""
-    globs = [(pattern, Glob(pattern)) for pattern in names.get(Kind.PATTERN, ())]
-    channels = {*map(attrgetter("channel"), messages)}
-    patterns = {one: [pattern for pattern, glob in globs if glob.matches(one)] for one in channels}
+    subscribed = Patterns(names.get(Kind.PATTERN, ()))
+    patterns = {one: subscribed.matching(one) for one in {*map(attrgetter("channel"), messages)}}
     found: list[tuple[Index, Kind, bytes, Push]] = []
     for message in messages:
         kind, channel = Kind.SHARD if message.shard else Kind.CHANNEL, message.channel

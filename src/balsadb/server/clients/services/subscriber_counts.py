@@ -10,10 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from typing import Final, TypeAlias
 
-from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
+from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX
 from balsadb.kv.protocol.reply import Publication
 from balsadb.raft.types import NodeId
 from balsadb.replica.messages import CHANNEL_BYTES_MAX, SubscriberReport
+from balsadb.server.clients.services.patterns import Patterns
 from balsadb.server.clients.services.subscriptions import (
     NODE_BYTES_MAX,
     SUBSCRIPTION_BYTES,
@@ -81,7 +82,7 @@ class SubscriberCounts:
         self._senders: dict[NodeId, _Sender] = {}
         self._totals: dict[int, dict[bytes, int]] = {kind: {} for kind in Kind}
         """The subscribers of all other nodes, by kind and name."""
-        self._globs: dict[bytes, Glob] = {}
+        self._patterns = Patterns()
         self._steps = 0
 
     # ----------------------------------------------------------------- sending
@@ -189,9 +190,9 @@ class SubscriberCounts:
         if total := totals.pop(name, 0) + count - former:
             totals[name] = total
         if kind == Kind.PATTERN and not total:
-            self._globs.pop(name, None)
-        elif kind == Kind.PATTERN and name not in self._globs:
-            self._globs[name] = Glob(name)
+            self._patterns.discard(name)
+        elif kind == Kind.PATTERN:
+            self._patterns.add(name)
 
     # ---------------------------------------------------------------- counting
 
@@ -207,9 +208,8 @@ class SubscriberCounts:
                 continue
             if channel not in counts:
                 counts[channel] = self._totals[Kind.CHANNEL].get(channel, 0)
-                for pattern, glob in self._globs.items():
-                    if glob.matches(channel):
-                        counts[channel] += self._totals[Kind.PATTERN][pattern]
+                for pattern in self._patterns.matching(channel):
+                    counts[channel] += self._totals[Kind.PATTERN][pattern]
             message.receivers += counts[channel]
 
     def names(self, kind: Kind) -> Collection[bytes]:

@@ -21,12 +21,13 @@ from enum import IntEnum
 from typing import Final, cast
 
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG
-from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
+from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply, Publication, Push, Reply
 from balsadb.kv.state.ownership import Crossings
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.fan_out import FanOut
+from balsadb.server.clients.services.patterns import Patterns
 
 CHANNELS_MAX: Final = 65_536
 """Limit on the channels and patterns of one client."""
@@ -77,8 +78,7 @@ class Subscriptions:
         self._listen = listen
         self._clients: dict[Kind, dict[bytes, dict[ClientState, None]]] = {kind: {} for kind in Kind}
         """Subscribers by channel or pattern, in the order in which they subscribed."""
-        self._globs: dict[bytes, Glob] = {}
-        """The compiled form of each subscribed pattern."""
+        self._patterns = Patterns()
         self._bytes = 0
         """Memory of all subscriptions."""
         self.changed: dict[tuple[int, bytes], None] = {}
@@ -119,7 +119,7 @@ class Subscriptions:
             client.subscribed_bytes += size
             self._bytes += size
             if kind is Kind.PATTERN:
-                self._globs.setdefault(name, Glob(name))
+                self._patterns.add(name)
             client.subscribed.setdefault(kind, {})[name] = None
             self._clients[kind].setdefault(name, {})[client] = None
             self.changed[int(kind), name] = None
@@ -164,7 +164,7 @@ class Subscriptions:
         if not clients:
             del self._clients[kind][name]
             if kind is Kind.PATTERN:
-                del self._globs[name]
+                self._patterns.discard(name)
             if not any(self._clients.values()):
                 self._listen(False)
 
@@ -208,9 +208,9 @@ class Subscriptions:
         found: list[tuple[tuple[Kind, bytes], list[Reply]]] = []
         if channel in self._clients[kind]:
             found.append(((kind, channel), [WORDS[kind][2], channel]))
-        for pattern, glob in () if is_shard else self._globs.items():
-            if glob.matches(channel):
-                found.append(((Kind.PATTERN, pattern), [b"pmessage", pattern, channel]))
+        if not is_shard:
+            patterns = self._patterns.matching(channel)
+            found += [((Kind.PATTERN, pattern), [b"pmessage", pattern, channel]) for pattern in patterns]
         return found
 
     def _listeners(self, kind: Kind, name: bytes, messages: list[Publication]) -> list[ClientState]:
