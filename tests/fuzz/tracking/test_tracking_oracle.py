@@ -31,7 +31,8 @@ BUGS = {
         f"{_TRACKING}Tracking._take_request",
         "request.oldest_index)",
         "request.oldest_index); "
-        "[self._send(tracker, [key], (2**60, 2**60)) for key in keys_read(request) if request.progress]",
+        "[self._send(tracker, Invalidations([[key]]), (2**60, 2**60)) "
+        "for key in keys_read(request) if request.progress]",
     ),
     "a long read is not told what has changed meanwhile": (
         LostInvalidation,

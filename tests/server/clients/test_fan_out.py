@@ -11,8 +11,10 @@ from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.reply import Publication, Push
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.net.registry import TURN_FLUSHES_MAX
 from balsadb.server.clients.services.fan_out import PIECE_BYTES
 from balsadb.server.clients.services.subscriptions import Kind, Subscriptions
+from server.client_rig import Rig
 
 CHANNELS = b"a", b"ab", b"b"
 PATTERNS = b"*", b"a*", b"?"
@@ -58,3 +60,20 @@ def test_a_burst_is_encoded_once_and_queued_in_few_pieces():
     subscriptions.publish([Publication(channel, b"x", False) for channel in (b"a", b"b") * 250])
     assert len(delivered) == 100
     assert len({id(data) for data in delivered}) == 1
+
+
+@pytest.mark.patches
+def test_thousands_of_clients_are_written_to_over_several_turns():
+    rig = Rig(clients_max=2 * TURN_FLUSHES_MAX + 1)
+    clients = [rig.connect() for _ in range(rig.registry.clients_max)]
+    for connection, _ in clients:
+        connection.push(b"+first\r\n")
+    for turn in (1, 2):
+        wakes = rig.wakes
+        rig.registry.flush()
+        assert rig.wakes > wakes
+        assert sum(bool(transport.sent) for _, transport in clients) == turn * TURN_FLUSHES_MAX
+    for connection, _ in clients:
+        connection.push(b"+second\r\n")
+    rig.registry.flush()
+    assert clients[-1][1].sent == b"+first\r\n+second\r\n"  # it has waited the longest

@@ -158,6 +158,53 @@ def test_prefixes_are_told_together_without_keys_that_the_client_may_not_see(nod
     assert node.sent[client.id] == [told(b"a:1", b"a:2"), told(b"b:1")]
 
 
+def test_the_clients_of_a_user_share_a_broadcast_and_its_permission_checks():
+    checked, sent = [], {}
+
+    def may_see(client, key):
+        checked.append(client.user)
+        return client.user == b"ada" or key != b"secret"
+
+    node = FakeNode()
+    node.tracking = Tracking(lambda one, data, _: sent.update({one: data}), {}.get, may_see, node.switch)
+    *adas, writer, bob = [node.client(mode=Mode.BCAST, prefixes=(b"",), no_loop=True) for _ in range(50)]
+    for client in [*adas, writer, bob]:
+        client.user = b"bob" if client is bob else b"ada"
+    node.tracking.tell([Touched(b"a", 6, ConnectionOrder(Owner(writer))), Touched(b"secret", 6, None)])
+    assert (sent[adas[0]], sent[writer], sent[bob]) == (told(b"a", b"secret"), told(b"secret"), told(b"a"))
+    assert all(sent[client] is sent[adas[0]] for client in adas)
+    assert len(checked) == 5
+
+
+@pytest.mark.patches
+def test_a_key_is_not_compared_with_each_prefix(node):
+    looks = []
+
+    class Key(bytes):
+        def __getitem__(self, part):
+            looks.append(part)
+            return bytes(self)[part]
+
+        def startswith(self, prefix):
+            looks.append(prefix)
+            return bytes(self).startswith(prefix)
+
+    clients = [node.client(mode=Mode.BCAST, prefixes=(b"%d:" % number,)) for number in range(200)]
+    node.tracking.end(clients[8])
+    node.change(Key(b"x:other"), b"7:a", b"8:a", b"77")
+    assert {id: sent for id, sent in node.sent.items() if sent} == {clients[7].id: [told(b"7:a")]}
+    assert len(looks) == 3  # the prefixes have three lengths
+
+
+def test_the_readers_of_the_keys_of_an_entry_share_one_piece_with_a_message_for_each(node):
+    clients = [node.client() for _ in range(3)]
+    for client in clients:
+        node.read(client, b"MGET a b c")
+    node.tracking.tell([Touched(b"a", 6, None), Touched(b"b", 6, None), Touched(b"c", 7, None)])
+    assert node.sent[clients[0].id] == [told(b"a") + told(b"b"), told(b"c")]
+    assert len({id(node.sent[client.id][0]) for client in clients}) == 1
+
+
 def test_when_all_keys_go_every_client_hears_it(node):
     client = node.client()
     node.read(client, b"GET a")

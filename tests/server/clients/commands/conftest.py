@@ -55,7 +55,7 @@ class FakeRegistry:
         self.subscribers = SubscriberCounts(self.subscriptions, 1, 1, list, lambda report: None)
         self.tracking = Tracking(
             lambda client, data, changes: node.pushed.append(data),
-            lambda number: next((client for client in node.connections if client.id == number), None),
+            self.find,
             lambda client, key: True,
             lambda wanted: None,
         )
@@ -71,6 +71,9 @@ class FakeRegistry:
 
     def clients(self) -> Sequence[ClientState]:
         return self._node.connections
+
+    def find(self, number: int) -> ClientState | None:
+        return next((client for client in self._node.connections if client.id == number), None)
 
     def count_copies(self, client: int, argv: list[bytes]) -> Reply:
         return 1

@@ -74,7 +74,7 @@ class _Options:
         number = integer(text)
         if number is None:
             raise CommandFailed(NOT_AN_INTEGER)
-        if not any(client.id == number for client in view.registry.clients()):
+        if view.registry.find(number) is None:
             raise CommandFailed(_NO_TARGET)
         self.redirect = number
 

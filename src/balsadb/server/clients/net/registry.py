@@ -49,6 +49,9 @@ from balsadb.server.telemetry.counters import CommandCounts
 DEFAULT_SHARE: Final = 16
 """A sixteenth of `maxclients`, plus one, is reserved for the user `default`, so that other users can't lock
 the operator out by taking all connections."""
+TURN_FLUSHES_MAX: Final = 512
+"""Limit on the connections that are flushed in one turn, since each takes a system call. The others are first
+in the next turn, so that a message for thousands of subscribers does not hold up those of peers."""
 
 
 class ClientRegistry:
@@ -115,7 +118,7 @@ class ClientRegistry:
         )
         driver.on_subscribers = self.subscribers.take
         driver.on_peer_lost = self.subscribers.forget
-        self.tracking = Tracking(self._push, self._find, self._may_see, self.replica.track)
+        self.tracking = Tracking(self._push, self.find, self._may_see, self.replica.track)
         driver.on_touched = self.tracking.tell
         self.monitors = Monitors(self._push, self._may_hear, self.may_run, clock.wall_us)
         self.key_frequency = KeyFrequency()
@@ -271,7 +274,8 @@ class ClientRegistry:
             connection.drop()
         return False
 
-    def _find(self, client: int) -> ClientState | None:
+    def find(self, client: int) -> ClientState | None:
+        """Return the client with this ID, or None."""
         connection = self._connections.get(client)
         return None if connection is None else connection.state
 
@@ -385,7 +389,7 @@ class ClientRegistry:
                 to_flush.append(owner)
 
     def flush(self) -> None:
-        """Send all ready replies, in one write per connection; then serve clients still queued for a turn."""
+        """Send the ready replies, in one write per connection; then serve clients still queued for a turn."""
         self._time_due = True
         if self.slow_log.stopwatch.slow:
             # `finished` has logged the slow commands of the answered requests. The remaining slow commands,
@@ -400,6 +404,9 @@ class ClientRegistry:
         if self.subscriptions.changed:
             self.subscribers.flush()
         to_flush, self._to_flush = self._to_flush, []
+        if len(to_flush) > TURN_FLUSHES_MAX:
+            to_flush, self._to_flush = to_flush[:TURN_FLUSHES_MAX], to_flush[TURN_FLUSHES_MAX:]
+            self._driver.wake_to_end()
         self.sweeper.active.update(to_flush)
         for connection in to_flush:
             try:

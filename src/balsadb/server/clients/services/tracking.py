@@ -11,7 +11,7 @@ room to remember counts as changed. No other key is announced, except with BCAST
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias
 
@@ -81,6 +81,24 @@ class Changed:
         return last is not None and index < (last[2] if _is_own(tracker, last[1]) else last[0])
 
 
+class Invalidations:
+    """Some invalidation messages, which are encoded once for all the clients that get them."""
+
+    def __init__(self, contents: list[Reply]) -> None:
+        self._contents = contents
+        """For each message its list of keys, or None for all keys."""
+        self._encoded: dict[bool, bytes] = {}
+
+    def encoded(self, resp3: bool) -> bytes:
+        """Return the messages as pushes, or for RESP2 as messages of `CHANNEL`."""
+        data = self._encoded.get(resp3)
+        if data is None:
+            words: list[Reply] = [b"invalidate"] if resp3 else [b"message", CHANNEL]
+            data = b"".join([encode_reply(Push([*words, content]), resp3) for content in self._contents])
+            self._encoded[resp3] = data
+        return data
+
+
 class Tracking:
     """The tracking table of one node."""
 
@@ -93,8 +111,8 @@ class Tracking:
     ) -> None:
         """`deliver` sends a client a message about some changes, and `find` returns a client by its ID.
 
-        `may_see` checks a client's ACL permission for a key. `switch` tells the replica whether to report
-        changed keys.
+        `may_see` checks the ACL permission of a client's user for a key. `switch` tells the replica whether
+        to report changed keys.
         """
         self._deliver, self._find, self._may_see, self._switch = deliver, find, may_see, switch
         self._trackers: dict[TrackingState, None] = {}
@@ -109,6 +127,10 @@ class Tracking:
         """How many unanswered requests each client has. Only while there are any is `_changed` kept."""
         self._changed = Changed()
         self._prefixes: dict[bytes, dict[TrackingState, None]] = {}
+        self._prefix_lengths: Counter[int] = Counter()
+        """How many of `_prefixes` have each length."""
+        self._due: dict[TrackingState, list[bytes]] = {}
+        """The keys that the current log entry has invalidated so far, for each of their readers."""
         self.keys_max = TRACKED_KEYS.default
         """`tracking-table-max-keys`; with 0 only `KEYS_BYTES_MAX` applies."""
 
@@ -139,6 +161,8 @@ class Tracking:
         self._trackers[tracker] = None
         for prefix in prefixes:
             tracker.prefixes[prefix] = None
+            if prefix not in self._prefixes:
+                self._prefix_lengths[len(prefix)] += 1
             self._prefixes.setdefault(prefix, {})[tracker] = None
 
     def end(self, client: ClientState) -> None:
@@ -153,6 +177,9 @@ class Tracking:
             del self._prefixes[prefix][tracker]
             if not self._prefixes[prefix]:
                 del self._prefixes[prefix]
+                self._prefix_lengths[len(prefix)] -= 1
+                if not self._prefix_lengths[len(prefix)]:
+                    del self._prefix_lengths[len(prefix)]
         if not self._trackers:
             self._switch(False)
             self._forget_keys()
@@ -215,13 +242,15 @@ class Tracking:
                 readers[tracker] = None
                 self._bytes += READER_BYTES
         if missed:
-            self._send(tracker, list(missed), (index + 1, index + 1))
+            self._send(tracker, Invalidations([list(missed)]), (index + 1, index + 1))
 
     def _trim_after(self, index: Index) -> None:
         """Evict the oldest keys while the table is over its limits, as if the next entry changed them."""
         self._index = max(self._index, index)
         while self._bytes > KEYS_BYTES_MAX or len(self._readers) > self.keys_max > 0:
-            self._invalidate(next(iter(self._readers)), self._index + 1, _NOBODY)
+            self._invalidate(next(iter(self._readers)), _NOBODY)
+        if self._due:
+            self._send_due(self._index + 1)
 
     # ---------------------------------------------------------------- changes
 
@@ -232,33 +261,47 @@ class Tracking:
         reads = [request for request in answered if request.tracker is not None]
         reads.sort(key=_place)
         taken = 0
-        for change in touched:
+        for place, change in enumerate(touched):
             while taken < len(reads) and _place(reads[taken]) < change.index:
                 self._take_request(reads[taken])
                 taken += 1
             self._take_change(change)
+            if self._due and (place + 1 == len(touched) or touched[place + 1].index != change.index):
+                self._send_due(change.index)
         self.remember(reads)
 
     def _take_change(self, change: Touched) -> None:
         key, index = change.key, change.index
         self._index = max(self._index, index)
         if key is None:
+            self._send_due(index)
             self._forget_keys()
             self._changed.forget(index)
+            flush = Invalidations([None])
             for tracker in list(self._trackers):
-                self._send(tracker, None, (index, index))
+                self._send(tracker, flush, (index, index))
             return
         if self._awaited:
             self._changed.note(key, index, _writer(change))
         if key in self._readers:
-            self._invalidate(key, index, _writer(change))
+            self._invalidate(key, _writer(change))
 
-    def _invalidate(self, key: bytes, index: Index, writer: int) -> None:
+    def _invalidate(self, key: bytes, writer: int) -> None:
         readers = self._readers.pop(key)
         self._bytes -= KEY_BYTES + len(key) + READER_BYTES * len(readers)
         for tracker in readers:
             if not (tracker.ended or _is_own(tracker, writer)):
-                self._send(tracker, [key], (index, index))
+                self._due.setdefault(tracker, []).append(key)
+
+    def _send_due(self, index: Index) -> None:
+        """Send each reader a message for each of its keys, all in one piece."""
+        due, self._due = self._due, {}
+        shared: dict[tuple[bytes, ...], Invalidations] = {}
+        for tracker, keys in due.items():
+            messages = shared.get(tuple(keys))
+            if messages is None:
+                messages = shared[tuple(keys)] = Invalidations([[key] for key in keys])
+            self._send(tracker, messages, (index, index))
 
     def _broadcast(self, touched: Sequence[Touched]) -> None:
         """Send the invalidations of BCAST clients, in one message per prefix."""
@@ -267,16 +310,29 @@ class Tracking:
             if one.key is not None:
                 writer = _writer(one)
                 writers[one.key] = writer if writers.get(one.key, writer) == writer else _NOBODY
-        for prefix, trackers in list(self._prefixes.items()):
-            keys = [key for key in writers if key.startswith(prefix)]
-            for tracker in list(trackers):
-                client = tracker.client
-                own = [key for key in keys if not _is_own(tracker, writers[key])]
-                if seen := [key for key in own if self._may_see(client, key)]:
-                    self._send(tracker, seen, (touched[0].index, touched[-1].index))
+        matches: dict[bytes, dict[bytes, int]] = {}
+        for length in self._prefix_lengths:
+            for key, writer in writers.items():
+                if len(key) >= length and key[:length] in self._prefixes:
+                    matches.setdefault(key[:length], {})[key] = writer
+        for prefix, keys in matches.items():
+            self._broadcast_prefix(prefix, keys, (touched[0].index, touched[-1].index))
 
-    def _send(self, tracker: TrackingState, keys: Sequence[bytes] | None, changes: Changes) -> None:
-        """Send a client an invalidation of `keys`; None means all keys."""
+    def _broadcast_prefix(self, prefix: bytes, writers: dict[bytes, int], changes: Changes) -> None:
+        """Send the changed keys of a prefix. The clients of one user share a message, but for NOLOOP."""
+        ids = set(writers.values())
+        shared: dict[tuple[object, ...], Invalidations | None] = {}
+        for tracker in list(self._prefixes.get(prefix, ())):
+            client = tracker.client
+            view = client.user, client.born, client.id if tracker.no_loop and client.id in ids else _NOBODY
+            if view not in shared:
+                keys = [key for key, writer in writers.items() if not _is_own(tracker, writer)]
+                seen: list[Reply] = [key for key in keys if self._may_see(client, key)]
+                shared[view] = Invalidations([seen]) if seen else None
+            if (message := shared[view]) is not None:
+                self._send(tracker, message, changes)
+
+    def _send(self, tracker: TrackingState, messages: Invalidations, changes: Changes) -> None:
         target: ClientState | None = tracker.client
         if tracker.redirect:
             target = self._find(tracker.redirect)
@@ -286,11 +342,10 @@ class Tracking:
                 broken = Push([b"tracking-redir-broken", tracker.redirect])
                 self._deliver(tracker.client, encode_reply(broken, True), None)
             return
-        content: Reply = None if keys is None else list(keys)
         if target.resp3:
-            self._deliver(target, encode_reply(Push([b"invalidate", content]), True), changes)
+            self._deliver(target, messages.encoded(True), changes)
         elif tracker.redirect and any(target.subscribed.values()):
-            self._deliver(target, encode_reply(Push([b"message", CHANNEL, content]), False), None)
+            self._deliver(target, messages.encoded(False), None)
 
 
 def _writer(change: Touched) -> int:
