@@ -353,7 +353,7 @@ def test_26_a_late_answer_to_an_earlier_name_confirms_nothing():
     cluster.deliver(late)
     cluster.pump(cluster.servers[2])
     assert cluster.read_result(2, context) is None
-    cluster.tick(FAST.read_retry_ticks)
+    cluster.tick(2 * FAST.read_retry_ticks)  # the late answer has doubled the wait
     assert cluster.read_result(2, context) is not None, "asked again under a new name"
 
 

@@ -32,8 +32,9 @@ class Options(msgspec.Struct, frozen=True):
     """A follower retries an unanswered ReadIndex request after this time, with a new counter (rule R3)."""
     change_ticks: int = 1
     """Ticks between a leader's attempts to advance a membership change (rule M2)."""
-    append_bytes_max: int = MIB
-    """Limit on the bytes of entries in one `Append`. A single entry may exceed it."""
+    append_bytes_max: int = MIB // 4
+    """Limit on the bytes of entries in one `Append`, which must cross a slow link within an election timeout.
+    A single entry may exceed it."""
     inflight_messages_max: int = 256
     """Limit on unacknowledged `Append`s per follower. At the limit, that follower gets only heartbeats."""
     inflight_bytes_max: int = 8 * MIB

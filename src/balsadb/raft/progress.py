@@ -12,10 +12,14 @@ from __future__ import annotations
 
 from collections import deque
 from enum import Enum
+from typing import Final
 
 from balsadb.raft.options import Options
 from balsadb.raft.ready import Fetch
 from balsadb.raft.types import Entry, Index, NodeId, Round
+
+BACKLOG_BYTES_MIN: Final = 512 * 1024
+"""The window for committed entries of a follower that has acknowledged nothing lately."""
 
 
 class Pace(Enum):
@@ -36,6 +40,7 @@ class Progress:
         "caught_up",
         "clock_offset",
         "commit_sent",
+        "delivered_bytes",
         "fetched",
         "fetching",
         "heard",
@@ -72,6 +77,8 @@ class Progress:
         self.inflight: deque[tuple[Index, int]] = deque()
         """(last index, bytes) of each unacknowledged append, in order."""
         self.inflight_bytes = 0
+        self.delivered_bytes = 0
+        """About how many bytes of entries the follower has acknowledged in the last election timeout."""
         self.round_sent: Round = 0
         """Newest ReadIndex round sent to this follower."""
         self.commit_sent: Index = 0
@@ -140,10 +147,18 @@ class Progress:
         self.become_probe(self.next)
         self.pace = Pace.SNAPSHOT
 
-    def window_open(self, options: Options) -> bool:
-        """Tell whether another append may be sent. Always True if nothing is in flight."""
+    def window_open(self, options: Options, commit: Index = 0) -> bool:
+        """Tell whether another append may be sent. Always True if nothing is in flight.
+
+        Entries up to `commit` are a backlog. They go only as fast as the follower takes them, since all other
+        messages to it queue behind them. Later entries are limited by their origins (rule B7).
+        """
         inflight = self.inflight
-        return not inflight or (
+        if not inflight:
+            return True
+        if self.next <= commit and self.inflight_bytes >= BACKLOG_BYTES_MIN + self.delivered_bytes:
+            return False
+        return (
             len(inflight) < options.inflight_messages_max and self.inflight_bytes < options.inflight_bytes_max
         )
 
@@ -161,7 +176,9 @@ class Progress:
         """Record that the follower acknowledged the log up to `match`; tell whether its match index rose."""
         inflight = self.inflight
         while inflight and inflight[0][0] <= match:
-            self.inflight_bytes -= inflight.popleft()[1]
+            size = inflight.popleft()[1]
+            self.inflight_bytes -= size
+            self.delivered_bytes += size
         advanced = match > self.match
         if advanced:
             self.match = match

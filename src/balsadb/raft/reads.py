@@ -11,6 +11,8 @@ nodes the leader can therefore answer at once. So can a leader with a lease (`le
 
 from __future__ import annotations
 
+from typing import Final
+
 from balsadb.raft import thrifty
 from balsadb.raft.core import Core
 from balsadb.raft.messages import ReadIndexRequest, ReadIndexResponse
@@ -18,6 +20,9 @@ from balsadb.raft.quorum import agreed_number, is_quorum, is_quorum_of
 from balsadb.raft.ready import ReadState
 from balsadb.raft.roles import Follower, Leader, PendingRead
 from balsadb.raft.types import NO_NODE, NodeId, Round
+
+RETRY_FACTOR_MAX: Final = 16
+"""A follower waits for a response for at most this multiple of `read_retry_ticks`."""
 
 
 def waiting_contexts(core: Core) -> list[int]:
@@ -203,14 +208,20 @@ def handle_response(core: Core, message: ReadIndexResponse) -> None:
         return
     if message.source != follower.leader:
         return
-    _, contexts = follower.reads_sent.pop(message.counter, (0, []))
+    sent, contexts = follower.reads_sent.pop(message.counter, (-1, []))
+    # Responses queue behind entries on a busy link. If retries came sooner, every response would be too late.
+    least = core.options.read_retry_ticks
+    wait = (
+        2 * max(least, follower.read_wait) if sent < 0 else max(3 * (core.now - sent), follower.read_wait - 1)
+    )
+    follower.read_wait = min(wait, RETRY_FACTOR_MAX * least)
     for context in contexts:
         core.reads_ready.append(ReadState(context, message.index, message.clock_ms, message.term))
 
 
 def retry_requests(core: Core, follower: Follower) -> None:
     """Abandon overdue ReadIndex requests. Their reads join the next request, with a new counter (rule R3)."""
-    overdue = core.now - core.options.read_retry_ticks
+    overdue = core.now - max(core.options.read_retry_ticks, follower.read_wait)
     lost = [counter for counter, (sent, _) in follower.reads_sent.items() if sent <= overdue]
     for counter in lost:
         follower.reads_unsent[:0] = follower.reads_sent.pop(counter)[1]

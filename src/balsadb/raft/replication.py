@@ -86,6 +86,9 @@ def handle_propose(core: Core, message: Propose) -> None:
     for payload in message.payloads:
         if len(payload) > PAYLOAD_BYTES_MAX:
             raise ProtocolError(f"node {message.source} proposes {len(payload)} bytes in one payload")
+    peer = leader.progress.get(message.source)
+    if peer is not None:
+        peer.heard = core.now  # on a busy link, its acknowledgements queue behind its proposals
     for payload in message.payloads:
         if not admit(core, leader, payload, message.source):
             core.outbox.append(ProposeRejected(core.id, message.source, core.term, True))
@@ -120,9 +123,11 @@ def tick(core: Core, leader: Leader) -> None:
     core.contact = max(core.contact, agreed_number(core.halves, answered))
     leader.clock.steer(_true_offset(core, leader), core.steady_ms)
     thrifty.begin_race(core, leader)
+    options = core.options
     matches = (core.id, core.log.durable_index), *[(peer.id, peer.match) for peer in leader.peers]
     for peer in leader.peers:
         _send_heartbeat(core, leader, peer, matches)
+        peer.delivered_bytes -= peer.delivered_bytes * options.heartbeat_ticks // options.election_ticks
 
 
 def begin_clock(core: Core, leader: Leader) -> None:
@@ -214,7 +219,7 @@ def _send_appends(
         # The follower's next entry is compacted. Probe at the log's start first; a snapshot is needed only if
         # the follower rejects that probe.
         peer.become_probe(log.first_index)
-    while peer.window_open(options) if peer.pace is Pace.REPLICATE else not peer.probe_sent:
+    while peer.window_open(options, log.commit_index) if peer.pace is Pace.REPLICATE else not peer.probe_sent:
         first = peer.next
         if first >= log.cache_first:
             chunk = shared.get(first)

@@ -40,6 +40,7 @@ class Follower:
         "leader",
         "leader_commit",
         "matches",
+        "read_wait",
         "reads_sent",
         "reads_unsent",
         "round_acked",
@@ -88,6 +89,8 @@ class Follower:
         """Ids of the local reads that the next `ReadIndexRequest` will cover."""
         self.reads_sent: dict[int, tuple[int, list[int]]] = {}
         """ReadIndex requests in flight: request counter -> (tick when sent, ids of the reads)."""
+        self.read_wait = 0
+        """Ticks for which a response is awaited, if responses take longer than `read_retry_ticks` allows."""
 
 
 class PreCandidate:

@@ -39,7 +39,8 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     payload_commands_max: int = 16_384
     """Limit on the commands in one payload. A single request may exceed it."""
     window_bytes_max: int = 8 * 1024 * 1024
-    """Limit on the bytes of this node's payloads in flight; at the limit, further writes wait (rule B1)."""
+    """Limit on the bytes of this node's payloads in flight; at the limit, further writes wait (rule B1).
+    `writes/admission.py` lowers it to what the cluster commits in time."""
     large_bytes: int = 8 * 1024 * 1024
     large_commands: int = 65_536
     """A write request with more than `large_bytes` or this many commands enters the log in parts

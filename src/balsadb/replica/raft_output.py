@@ -39,8 +39,8 @@ class RaftOutput:
         write = ready.write
         if write is not None:
             effects.write = write
-            self._disk.began(self._deadlines.now_ms)
             size = self._checkpoints.logged(write)
+            self._disk.began(self._deadlines.now_ms, size)
             self._room.logged(write, size)
             self._applying.room -= size
         effects.messages.extend(ready.messages)

@@ -51,6 +51,7 @@ from balsadb.replica.rest import Rest
 from balsadb.replica.space.eviction import Evictor
 from balsadb.replica.space.room import Room
 from balsadb.replica.view import ReplicaView
+from balsadb.replica.writes.catch_up import CatchUp
 from balsadb.replica.writes.own_entries import OwnEntries
 from balsadb.replica.writes.pacer import Pacer
 
@@ -117,6 +118,7 @@ class Replica:
         self._evictor = Evictor(node, machine, self._own_entries, queues.proposals, self._deadlines, options)
         self.repair = repair = Repair(node, machine, options, gate, checksums, checkpoints, reports)
         self._room = room = Room(node, machine, reports)
+        self._catch_up = CatchUp(node, reports, queues.proposals.admission, options)
         self._prefetcher = prefetcher = Prefetcher(machine, queues.proposals, options)
         self.long_reads = long_reads = LongReads(
             ReadContext(machine, status, turn, checkpoints, options), requests
@@ -316,6 +318,7 @@ class Replica:
         """Tell Raft that the log write with this `number` is on disk."""
         self.disk.finished(self._deadlines.now_ms)
         self.node.persisted(number)
+        self.disk.compare(self.node)
 
     def fetched(self, fetch: Fetch, entries: tuple[Entry, ...]) -> None:
         """Pass Raft the log entries that it asked to have read from the WAL."""
@@ -351,7 +354,7 @@ class Replica:
 
     def snapshot_ended(self, follower: NodeId, index: Index) -> None:
         """Record that `follower` has received the snapshot at `index`; 0 means that the transfer failed."""
-        self._checkpoints.sent(follower)
+        self._checkpoints.sent(follower, index)
         self.node.snapshot_ended(follower, index)
 
     def transfer(self, to: NodeId = NO_NODE) -> NodeId:
@@ -427,6 +430,8 @@ class Replica:
             queues.end(Ending(CUT_OFF, CUT_OFF_OPEN, lambda request: request.order.gapless))
         queues.tick(now_ms, deadlines.late_ms, node.leader != NO_NODE)
         queues.proposals.is_paused = self._room.tick()
+        queues.proposals.admission.aim(node.leader != node.id, self.disk.latency_ms)
+        self._catch_up.tick(now_ms)
         queues.reads.flush(now_ms)  # the staleness probe is due without any request
         self.repair.tick()
         if is_usable:

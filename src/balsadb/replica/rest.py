@@ -77,6 +77,7 @@ class Rest:
         if (
             not (self._status.is_usable and queues.are_idle())
             or queues.proposals.is_paused
+            or queues.proposals.admission.is_yielding
             or len(queues.waits)
         ):
             return

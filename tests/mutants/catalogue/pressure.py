@@ -56,6 +56,18 @@ PRESSURE = (
         "sim/test_rest.py::test_timeouts_and_expiry_are_punctual",
         ("replica.rest:Rest.begin", "queues.blocked.due_ms", "own_ms"),
     ),
+    scripted(
+        "a write is proposed at the last moment",
+        "B7",
+        "sim/test_overload.py::test_an_overloaded_cluster_acknowledges_what_it_applies[network-leader]",
+        ("replica.writes.admission:Admission.earliest_deadline_ms", "term == self._term", "False"),
+    ),
+    scripted(
+        "writes leave no capacity to a member that is behind",
+        "B8",
+        "sim/test_overload.py::test_a_follower_catches_up_from_the_log_under_overload",
+        ("replica.writes.admission:Admission.holds_back", " or self.is_yielding", ""),
+    ),
     mutant(
         "a leader sleeps through its heartbeat",
         "B6",

@@ -8,6 +8,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.raft.node import Node
 from balsadb.raft.ready import WriteBatch
+from balsadb.raft.roles import Leader
 from balsadb.raft.types import Index, NodeId
 from balsadb.replica.limits import UNLIMITED_BYTES, WRITE_BYTES, ReplicaOptions
 
@@ -49,6 +50,9 @@ class Checkpoints:
 
         The log after each snapshot is retained, up to a limit (rule C5).
         """
+        self._following: dict[NodeId, list[tuple[Index, int]]] = {}
+        """For each follower that still replays the log after its snapshot, the index and `_logged_bytes` of
+        that snapshot and of the checkpoints since, from the newest one that the follower has reached."""
         self._changed_bytes_max, self._release_bytes = options.checkpoint_bytes_max, options.release_bytes
         self._kept_bytes_max = UNLIMITED_BYTES
         self._blind_keys = self._blind_tick = self._next_quiet_tick = 0
@@ -157,6 +161,7 @@ class Checkpoints:
         """
         self._machine.written(checkpoint)
         self.durable_index = checkpoint.index
+        self._follow_replays(checkpoint.index, tail_first)
         bound = 2 * LOG_KEPT_MAX * self._options.release_bytes
         kept = [
             index
@@ -167,10 +172,33 @@ class Checkpoints:
         ]
         self._node.compact(min([checkpoint.index, tail_first - 1, *kept]))
 
+    def _follow_replays(self, index: Index, tail_first: Index) -> None:
+        """Release the log that followers have replayed since their snapshots, at the checkpoint `index`."""
+        core = self._node.core
+        state = core.state
+        for follower, marks in list(self._following.items()):
+            peer = state.progress.get(follower) if isinstance(state, Leader) else None
+            is_gone = peer is None or core.now - peer.heard > core.options.election_ticks
+            if peer is None or is_gone or peer.match >= min(index, tail_first - 1):
+                self.sent(follower, 0)
+                continue
+            marks.append((index, self._logged_bytes))
+            while marks[1][0] <= peer.match:
+                del marks[0]
+            if marks[0][0] < core.log.base_index:
+                self.sent(follower, 0)
+            else:
+                self._sending[follower] = marks[0][0], marks[0][1], self._sending[follower][2]
+
     def sending(self, follower: NodeId, index: Index, size: int) -> None:
         """Record the start of a transfer to `follower` of a snapshot at `index`, of `size` bytes."""
         self._sending[follower] = index, self._logged_bytes, size
+        self._following.pop(follower, None)
 
-    def sent(self, follower: NodeId) -> None:
-        """Record that the snapshot transfer to `follower` has ended."""
-        self._sending.pop(follower, None)
+    def sent(self, follower: NodeId, index: Index) -> None:
+        """Record that `follower` goes on from `index` after a transfer; 0 if no log is to be kept for it."""
+        if index and follower in self._sending:
+            self._following[follower] = [(index, self._sending[follower][1])]
+        else:
+            self._sending.pop(follower, None)
+            self._following.pop(follower, None)

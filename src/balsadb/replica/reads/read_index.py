@@ -36,6 +36,8 @@ from balsadb.replica.requests.request import Request, RequestKind
 
 _CLOCK: Final = RequestKind.CLOCK
 _NOT: Final = Wait.NOT
+LOST_RESENDS: Final = 3
+"""A ReadIndex request is abandoned after this multiple of `resend_ms`. Raft retries it much sooner."""
 
 
 class ReadIndexBatch:
@@ -103,7 +105,7 @@ class Reads(RequestQueue):
         probe_ms = self._asked_last_ms + (self._probe_ms if self.watched else self._idle_probe_ms)
         due_ms = min(probe_ms, self._fresh_ms + self._options.stale_read_ms)
         for batch in self._asked.values():
-            due_ms = min(due_ms, batch.asked_ms + self._options.resend_ms)
+            due_ms = min(due_ms, batch.asked_ms + LOST_RESENDS * self._options.resend_ms)
         return due_ms
 
     def flush(self, now_ms: int) -> None:
@@ -209,7 +211,7 @@ class Reads(RequestQueue):
         lost = [
             context
             for context, batch in self._asked.items()
-            if now_ms - batch.asked_ms >= self._options.resend_ms
+            if now_ms - batch.asked_ms >= LOST_RESENDS * self._options.resend_ms
         ]
         if lost:
             self.drop(lost)

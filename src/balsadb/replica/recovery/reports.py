@@ -124,6 +124,15 @@ class Reports:
                 return False
         return self.is_idle
 
+    def applied_indexes(self) -> dict[NodeId, int]:
+        """Return the applied index of each peer that is not silent, and that neither a fault nor a full disk
+        holds up."""
+        return {
+            node: report.applied
+            for node, report in self._newest.items()
+            if not (report.failed or report.disk_full or self.is_silent(node))
+        }
+
     def disks(self) -> dict[NodeId, tuple[bool, int]]:
         """Return `disk_full` and `disk_room` of this node and of the peers that are not silent."""
         found = {self._node.id: (self.disk_full, self.disk_room or UNLIMITED_BYTES)}

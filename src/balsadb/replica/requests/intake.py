@@ -23,6 +23,7 @@ from balsadb.replica.requests.refusals import (
     CUT_OFF,
     LOADING,
     NOT_APPLIED,
+    TOO_BUSY,
     TOO_OLD,
     UNKNOWN,
 )
@@ -124,7 +125,15 @@ class Intake:
                 queues.proposals.add(request)
         if queues.large.waiting and not self._membership.removed:
             queues.large.advance(self._deadlines.next_ms, self.find_no_room)
-        queues.proposals.flush(now_ms, disk_idle)
+        while (late := queues.proposals.flush(now_ms, disk_idle)) is not None:
+            self._refuse_late(late)
+
+    def _refuse_late(self, late: list[Request]) -> None:
+        """Refuse writes that can't be answered in time (rule B7), and those that must not pass them."""
+        for request in late:
+            self._requests.refuse(request, TOO_BUSY)
+        if self._requests.has_gaps:
+            self._queues.close_gaps()
 
     def _move_backlogs(self) -> None:
         """Dispatch the requests that waited for earlier ones of another kind on their connection.

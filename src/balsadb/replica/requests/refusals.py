@@ -20,6 +20,9 @@ NOT_APPLIED: Final = ErrorReply(
     b"TRYAGAIN the deadline passed and the command was certainly not applied", by_node=True
 )
 BUSY: Final = ErrorReply(b"TRYAGAIN this node holds too many requests; nothing was done", by_node=True)
+TOO_BUSY: Final = ErrorReply(
+    b"TRYAGAIN the cluster is too busy to answer in time; nothing was done", by_node=True
+)
 VIEW_CLOSED: Final = ErrorReply(
     b"TRYAGAIN the long read held too much disk space or took too long; nothing was done", by_node=True
 )

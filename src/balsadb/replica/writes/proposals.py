@@ -19,7 +19,7 @@ origin's later payloads in flight are dead too (rule S5).
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from itertools import accumulate, takewhile
 from typing import Final
 
@@ -38,6 +38,7 @@ from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.refusals import NOT_APPLIED, UNKNOWN, not_proposed
 from balsadb.replica.requests.request import Command, Request
+from balsadb.replica.writes.admission import Admission
 from balsadb.replica.writes.held_writes import HeldWrites
 
 _NOT: Final = Wait.NOT
@@ -46,7 +47,7 @@ _NOT: Final = Wait.NOT
 class Payload:
     """A batch of this node's write commands that was proposed to Raft, with the requests that it serves."""
 
-    __slots__ = ("batch", "data", "reads", "requests", "term")
+    __slots__ = ("batch", "data", "left_ms", "reads", "requests", "term", "window_bytes")
 
     def __init__(
         self,
@@ -66,6 +67,10 @@ class Payload:
         self.reads = reads
         """The reads pipelined between the writes, as (position in the batch, command). They run only on this
         node (rule P6)."""
+        self.left_ms = 0
+        """When it was proposed, on the clock of the deadlines."""
+        self.window_bytes = 0
+        """The bytes in flight then, with its own."""
 
     def ends(self) -> list[int]:
         """Return, for each request, the position in the entry just past its last command."""
@@ -123,6 +128,7 @@ class Proposals(RequestQueue):
         self.is_paused = False
         """True while a node's disk can't keep up (`replica/space/room.py`). Only `add_first` gets through."""
         self.held = HeldWrites()
+        self.admission = Admission(options)
         self._window: deque[Payload] = deque()
         self._window_bytes, self._window_bytes_max = 0, options.window_bytes_max
         self.sequence = 0
@@ -139,7 +145,11 @@ class Proposals(RequestQueue):
 
     def add(self, request: Request) -> None:
         """Queue a request's writes for the next payload."""
-        self._queue.append(request)
+        admission = self.admission
+        if admission.holds_back(self._window_bytes) and admission.lets_pass(request):
+            self._queue.insert(1 if self._queue and self._queue[0] is self._first else 0, request)
+        else:
+            self._queue.append(request)
         self._queued_commands += len(request.commands)
         self.batching.clients.came(request.order)
 
@@ -172,8 +182,12 @@ class Proposals(RequestQueue):
         """Tell whether nothing is queued or in flight."""
         return not (self._queue or self._window or self.held.requests)
 
-    def flush(self, now_ms: int, disk_idle: bool) -> None:
-        """Propose the queued requests as payloads, as far as limits and older payloads in flight allow."""
+    def flush(self, now_ms: int, disk_idle: bool) -> list[Request] | None:
+        """Propose the queued requests as payloads, as far as limits and older payloads in flight allow.
+
+        Stops at requests that can't be answered in time, and returns them (rule B7). The caller must refuse
+        them before it calls again, since that may affect the requests behind them (rule P9).
+        """
         node, window = self._node, self._window
         self.wait = _NOT
         if self.held.databases:
@@ -182,23 +196,40 @@ class Proposals(RequestQueue):
         while self._queue and node.leader:
             # Payloads of an older term may still commit, and newer ones must not overtake them (rule P2).
             if window and window[-1].term != node.term:
-                return
-            is_blocked = self.is_paused or (len(window) > 0 and self._window_bytes >= self._window_bytes_max)
-            if is_blocked and self._queue[0] is not self._first:
-                return
+                break
+            if self._queue[0] is not self._first and not self._has_room():
+                break
+            earliest_ms = self.admission.earliest_deadline_ms(node.term, now_ms)
+            if _is_too_late(self._queue[0], earliest_ms):
+                if late := self._take_late(earliest_ms):
+                    return late
+                continue
             in_flight = sum(len(payload.requests) for payload in window) if window else 0
             waiting, commands = len(self._queue), self._queued_commands
             self.wait = self.batching.wait(waiting, commands, in_flight, disk_idle, now_ms)
-            if self.wait is not _NOT:
-                return
-            if self._refused_ms == now_ms or not self._propose_next(now_ms):
-                return
+            if self.wait is not _NOT or self._refused_ms == now_ms:
+                break
+            if not self._propose_next(now_ms, earliest_ms):
+                break
+        return None
 
-    def _propose_next(self, now_ms: int) -> bool:
-        """Propose a payload from the head of the queue. If Raft refuses, requeue it and return False."""
-        requests, commands, reads, askers = self._take()
-        if not requests:
+    def _has_room(self) -> bool:
+        """Tell whether the limits let the head of the queue be proposed."""
+        if self.is_paused or (len(self._window) > 0 and self._window_bytes >= self._window_bytes_max):
             return False
+        return not self.admission.holds_back(self._window_bytes) or self._queue[0] in self.admission.light
+
+    def _take_late(self, earliest_ms: int) -> list[Request]:
+        late = list(takewhile(lambda request: _is_too_late(request, earliest_ms), self._queue))
+        del self._queue[: len(late)]
+        self._queued_commands -= sum([len(request.commands) for request in late])
+        return [request for request in late if request.replies is None]
+
+    def _propose_next(self, now_ms: int, earliest_ms: int) -> bool:
+        """Propose a payload from the head of the queue. If Raft refuses, requeue it and return False."""
+        requests, commands, reads, askers = self._take(earliest_ms)
+        if not requests:
+            return True
         node, sequence = self._node.id, self.sequence + 1
         data = encode_batch(node, self._boot, sequence, commands, askers, self.level)
         term = self._node.term
@@ -217,12 +248,19 @@ class Proposals(RequestQueue):
             self._progress_ms = now_ms
         for request in requests:
             request.sent = True
-        self._window.append(Payload(batch, term, data, requests, reads))
+        payload = Payload(batch, term, data, requests, reads)
+        self._window.append(payload)
         self._window_bytes += len(data)
+        payload.left_ms, payload.window_bytes = now_ms - self.admission.excused_ms, self._window_bytes
         return True
 
-    def _take(self) -> tuple[list[Request], list[Command], list[tuple[int, Command]], list[SelectedCaller]]:
-        bytes_max, commands_max = self._options.payload_bytes_max, self._options.payload_commands_max
+    def _take(
+        self, earliest_ms: int
+    ) -> tuple[list[Request], list[Command], list[tuple[int, Command]], list[SelectedCaller]]:
+        bytes_max = min(self._options.payload_bytes_max, self.admission.bytes_max // 4)
+        commands_max = self._options.payload_commands_max
+        light = self.admission.light
+        is_light = len(light) > 0 and self._queue[0] in light
         requests: list[Request] = []
         commands: list[Command] = []
         reads: list[tuple[int, Command]] = []
@@ -233,6 +271,10 @@ class Proposals(RequestQueue):
             length = len(request.commands)
             size += request.size if progress is None or not progress.parts else bytes_max + 1
             if requests and (size > bytes_max or len(commands) + length > commands_max):
+                break
+            if (is_light and request not in light) or (
+                request.deadline_ms < earliest_ms and progress is None
+            ):
                 break
             taken += 1
             count += length
@@ -272,6 +314,7 @@ class Proposals(RequestQueue):
         payload = self._window.popleft()
         self._window_bytes -= len(payload.data)
         self._progress_ms = now_ms
+        self.admission.applied(payload.term, payload.window_bytes, payload.left_ms, now_ms)
         return payload
 
     def ran(self, sequence: int, replies: list[Reply], now_ms: int) -> Iterator[tuple[Request, list[Reply]]]:
@@ -374,7 +417,9 @@ class Proposals(RequestQueue):
 
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> Answers:
         """Resend stalled payloads, and return the requests that have timed out."""
-        if self._window and now_ms - self._progress_ms >= self._options.resend_ms:
+        admission = self.admission
+        admission.tick(now_ms - late_ms)
+        if self._window and now_ms - self._progress_ms >= self._options.resend_ms + 2 * admission.latency_ms:
             self.resend(now_ms)
         answered = list(takewhile(lambda request: request.replies is not None, self._queue))
         del self._queue[: len(answered)]
@@ -382,11 +427,10 @@ class Proposals(RequestQueue):
         in_flight: list[Request] = []
         for payload in self._window:
             in_flight += _overdue(payload.requests, late_ms)
-            if late_ms < payload.requests[-1].deadline_ms < FOREVER:
-                break
         late: Answers = [(request, UNKNOWN) for request in in_flight]
-        for request in _overdue(self._queue, late_ms) + _overdue(self.held.requests, late_ms):
-            late.append((request, not_proposed(request.sent or has_leader)))
+        for waiting in self._queue, self.held.requests:
+            for request in _overdue(waiting, late_ms, admission.light):
+                late.append((request, not_proposed(request.sent or has_leader)))
         return late
 
     def end(self, ending: Ending) -> Answers:
@@ -396,13 +440,20 @@ class Proposals(RequestQueue):
         return ended + ending.refuse(self._queue + self.held.requests)
 
 
-def _overdue(requests: Iterable[Request], now_ms: int) -> list[Request]:
+def _is_too_late(request: Request, earliest_ms: int) -> bool:
+    """Tell whether a request must not be proposed. One that has begun to run uses all of its time."""
+    return request.deadline_ms < earliest_ms and request.progress is None
+
+
+def _overdue(requests: Iterable[Request], now_ms: int, passing: Container[Request] = ()) -> list[Request]:
     late: list[Request] = []
     for request in requests:
         if request.deadline_ms == FOREVER:
             continue
         if request.deadline_ms > now_ms:
-            break  # requests are ordered by deadline, except for a few that were requeued
+            if request in passing:
+                continue
+            break  # the others are ordered by deadline, except for a few that were requeued
         if request.replies is None:
             late.append(request)
     return late

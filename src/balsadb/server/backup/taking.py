@@ -25,7 +25,7 @@ from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Index
 from balsadb.server.auth.credentials import Credentials
 from balsadb.server.clients.services.read_barrier import ReadBarrier
-from balsadb.server.peers.snapshots import REST_SECONDS_MAX
+from balsadb.server.peers.snapshots import paced_chunks
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.ticker import TICK_SECONDS
@@ -98,17 +98,8 @@ class Backups:
             raise Unavailable(f"it is a node of the shard {shards.itself.name}")
         async with self.copy() as copy:
             yield encode_transfer(copy.offer)
-            loop = asyncio.get_running_loop()
-            for number, file in enumerate(copy.offer.files):
-                offset = 0
-                while True:
-                    began = loop.time()
-                    chunk = await asyncio.to_thread(copy.chunk, number, offset)
-                    yield encode_transfer(chunk)
-                    offset += len(chunk.data)
-                    await asyncio.sleep(min(loop.time() - began, REST_SECONDS_MAX))
-                    if offset >= file.length or not chunk.data:
-                        break
+            async for chunk in paced_chunks(copy, 0, 0, asyncio.get_running_loop()):
+                yield encode_transfer(chunk)
 
     async def file(self) -> AsyncGenerator[bytes, None]:
         """Yield the bytes of a backup file for `balsadb restore`. Raises Unavailable like `stream`."""

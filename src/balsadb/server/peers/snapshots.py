@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 from collections import deque
-from collections.abc import Callable, Container
+from collections.abc import AsyncIterator, Callable, Container
 from contextlib import AbstractAsyncContextManager
 
 from balsadb.errors import LocalFault, ProtocolError
@@ -41,6 +41,9 @@ INSTALL_SECONDS_MAX = 300.0
 """How long the sender waits, after the last chunk, for the receiver to verify and install the snapshot."""
 REST_SECONDS_MAX = 0.1
 """Longest throttling pause after a chunk."""
+LATE_SECONDS = 0.002
+STEP_CHUNKS_MAX = 16
+"""A step takes one more chunk for each `LATE_SECONDS` by which the last pause overran, up to this many."""
 READ_BYTES = 64 * 1024
 KEEP_SECONDS = 600.0
 """A snapshot that has been unused for this long is removed."""
@@ -259,24 +262,48 @@ class SnapshotSender:
     async def _stream(
         self, follower: NodeId, channel: TransferChannel, copy: Outgoing, place: Resume
     ) -> None:
-        loop = self._loop
-        files, length = copy.offer.files, copy.offer.length
-        offset = place.offset
-        there = sum(file.length for file in files[: place.file]) + offset
+        length = copy.offer.length
+        there = sum(file.length for file in copy.offer.files[: place.file]) + place.offset
         self.progress[follower] = there, length
-        for number in range(place.file, len(files)):
-            while True:
-                began = loop.time()
-                chunk = await asyncio.to_thread(copy.chunk, number, offset)
-                await channel.send(chunk)
+        async for chunk in paced_chunks(copy, place.file, place.offset, self._loop):
+            await channel.send(chunk)
+            there += len(chunk.data)
+            self.sent_bytes += len(chunk.data)
+            self.progress[follower] = there, length
+
+
+async def paced_chunks(
+    copy: Outgoing, file: int, offset: int, loop: asyncio.AbstractEventLoop
+) -> AsyncIterator[Chunk]:
+    """Yield a snapshot's chunks from a position on, resting for as long as reading and sending them took.
+
+    On a busy node each step waits for several turns of the event loop, so it takes more chunks there.
+    """
+    count = 1
+    for number in range(file, len(copy.offer.files)):
+        is_complete = False
+        while not is_complete:
+            began = loop.time()
+            for chunk in await asyncio.to_thread(_read_chunks, copy, number, offset, count):
+                yield chunk
                 offset += len(chunk.data)
-                there += len(chunk.data)
-                self.sent_bytes += len(chunk.data)
-                self.progress[follower] = there, length
-                await asyncio.sleep(min(loop.time() - began, REST_SECONDS_MAX))
-                if offset >= files[number].length or not chunk.data:
-                    break
-            offset = 0
+                is_complete = offset >= copy.offer.files[number].length or not chunk.data
+            rest = min(loop.time() - began, REST_SECONDS_MAX)
+            due = loop.time() + rest
+            await asyncio.sleep(rest)
+            count = min(1 + int(max(0.0, loop.time() - due) / LATE_SECONDS), STEP_CHUNKS_MAX)
+        offset = 0
+
+
+def _read_chunks(copy: Outgoing, file: int, offset: int, count: int) -> list[Chunk]:
+    """Read up to `count` chunks of a file, and at least one."""
+    chunks: list[Chunk] = []
+    for _ in range(count):
+        chunks.append(chunk := copy.chunk(file, offset))
+        offset += len(chunk.data)
+        if offset >= copy.offer.files[file].length or not chunk.data:
+            break
+    return chunks
 
 
 class SnapshotReceiver:

@@ -14,6 +14,7 @@ from typing import Final, Protocol
 
 from balsadb.errors import EntriesLost, ProtocolError
 from balsadb.kv.protocol.reply import Publication
+from balsadb.raft.messages import Append, Propose
 from balsadb.raft.types import Index, NodeId
 from balsadb.replica.applying.touched import Touched
 from balsadb.replica.effects import Effects
@@ -32,6 +33,8 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.wal.log import WalWrite
 
 _SUBSCRIBER_REPORT: Final = SubscriberReport  # a local alias saves a lookup per message, even under mypyc
+
+_BULKY: Final[tuple[type, ...]] = (Append, Propose)
 
 SLICE_SECONDS: Final = 0.005
 """Commands are suspended once a turn has taken this long (rule B4)."""
@@ -257,7 +260,10 @@ class Driver:
             self.state.compute(effects.computation)
 
     def _send(self, messages: list[PeerMessage]) -> None:
-        """Send each peer its messages of this turn in one frame."""
+        """Send each peer its messages of this turn in one frame, but for a run of appends or proposals.
+
+        A peer hears nothing until a frame is complete, and on a slow link such a run outlasts its patience.
+        """
         if self.peers is None:
             return
         if len(messages) == 1:
@@ -267,6 +273,9 @@ class Driver:
         for message in messages:
             batch = by_target.get(message.target)
             if batch is None:
+                by_target[message.target] = [message]
+            elif type(message) is type(batch[-1]) and isinstance(message, _BULKY):
+                self.peers.send(message.target, batch)
                 by_target[message.target] = [message]
             else:
                 batch.append(message)
