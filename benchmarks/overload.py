@@ -17,7 +17,9 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import math
 import os
+import statistics
 import tempfile
 import time
 from collections import Counter
@@ -113,6 +115,19 @@ class Connection(asyncio.Protocol):
                 run.idle.append(self)
 
 
+async def write_lightly(address: str, seconds: float) -> list[float]:
+    """Send a small SET ten times a second, and return the latencies. That of a refused one is infinite."""
+    reader, writer = await asyncio.open_connection(*split_address(address))
+    latencies, end = [], time.monotonic() + seconds
+    while (began := time.monotonic()) < end:
+        writer.write(pack_command("SET", "light", "value"))
+        reply = await reader.readline()
+        latencies.append(time.monotonic() - began if reply == OK else math.inf)
+        await asyncio.sleep(0.1)
+    writer.close()
+    return latencies
+
+
 class Run:
     """One load on a cluster."""
 
@@ -165,13 +180,19 @@ def judge(cluster: LocalCluster, load: Load, arguments: argparse.Namespace) -> b
         say(f"{count} connections: {rate:,.1f} SETs a second")
         best = max(best, rate)
     term, run = newest_term(cluster), Run(load)
-    rate = asyncio.run(run.measure(addresses, load.connections, arguments.seconds, OVERLOAD * best))
+
+    async def overload() -> tuple[float, list[float]]:
+        heavy = run.measure(addresses, load.connections, arguments.seconds, OVERLOAD * best)
+        return await asyncio.gather(heavy, write_lightly(addresses[0], arguments.seconds))
+
+    rate, latencies = asyncio.run(overload())
     unknown, elections = run.answers["UNKNOWN"] / run.answers.total(), newest_term(cluster) - term
     print(f"best rate: {best:,.1f} SETs a second; offered {OVERLOAD} times that for {arguments.seconds:g} s")
     print("answers: " + ", ".join(f"{count:,} {word}" for word, count in run.answers.most_common()))
     print(f"acknowledged: {rate:,.1f} a second, {rate / best:.1%} of the best rate")
     print(f"UNKNOWN: {unknown:.2%} of the answers")
     print(f"elections: {elections}")
+    print(f"a light writer: median {statistics.median(latencies):.2f} s, longest {max(latencies):.2f} s")
     return rate >= ACKNOWLEDGED_SHARE_MIN * best and unknown < UNKNOWN_SHARE_MAX and not elections
 
 

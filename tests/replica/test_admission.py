@@ -57,7 +57,7 @@ def test_no_write_passes_one_that_is_too_late_on_a_connection_without_gaps():
     rig.persist()
     rig.turn()
     assert (heavy.replies, late.replies, later.replies) == ([WINDOW_BYTES_MIN], [TOO_BUSY], [BEHIND_REFUSAL])
-    assert not (late.sent or later.sent)
+    assert (late.sent, later.sent) == (False, False)
 
 
 def test_a_member_that_gains_nothing_is_waited_for_only_in_trials():

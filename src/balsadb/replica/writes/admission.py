@@ -5,7 +5,7 @@ shows how long the cluster took for the bytes that were in flight up to it. The 
 would take a target time at that rate, whether the network, a disk or a CPU sets the rate. Each origin does
 this on its own, so it needs no message and works with a leader of any version.
 
-Times are on the clock of the deadlines, which stands still during a long command.
+A long command says nothing about the backlog, so latencies leave its time out.
 """
 
 from __future__ import annotations
@@ -21,6 +21,9 @@ GROWTH: Final = 4
 """The limit is at most this multiple of the bytes that were seen in flight."""
 PROVEN_MS: Final = 1_000
 """For this long, a limit is not lowered just because fewer bytes are in flight."""
+BATCH_MS: Final = 100
+"""An entry of many short commands is suspended like a long one. So this much of such time counts per
+payload."""
 MARGIN: Final = 3
 MARGIN_MS: Final = 50
 """A write needs `MARGIN` times the latency, plus this much, before its deadline."""
@@ -40,8 +43,12 @@ class Admission:
         # Heartbeats and acknowledgements queue behind entries, so the election timeout bounds the target too.
         self._queueing_ms = min(options.request_timeout_ms // 5, options.resend_ms // 2)
         self._target_ms = self._queueing_ms
-        self.excused_ms = 0
+        self._excused_ms = 0
         """`Deadlines.excused_ms` as of the last tick."""
+        self.long_ms = 0
+        """The part of it that latencies leave out. Subtract it from the time at which a payload leaves."""
+        self._batch_ms = 0
+        """What is left of `BATCH_MS`."""
         self.bytes_max = WINDOW_BYTES_MIN
         """No payload is proposed while this many bytes are in flight, except for light requests."""
         self._proven_ms = 0
@@ -63,7 +70,8 @@ class Admission:
 
     def applied(self, term: Term, size: int, left_ms: int, now_ms: int) -> None:
         """Note that a payload has run which was proposed at `left_ms`, making `size` bytes in flight."""
-        now_ms -= self.excused_ms
+        now_ms -= self.long_ms
+        self._batch_ms = BATCH_MS
         took_ms = max(0, now_ms - left_ms)
         target_ms = self._target_ms
         if term != self._term:
@@ -83,7 +91,7 @@ class Admission:
 
     def is_saturated(self, now_ms: int) -> bool:
         """Tell whether the cluster has had no capacity to spare lately."""
-        return now_ms - self.excused_ms < self._saturated_until_ms
+        return now_ms - self.long_ms < self._saturated_until_ms
 
     def earliest_deadline_ms(self, term: Term, now_ms: int) -> int:
         """Return the earliest deadline with which a write may be proposed now.
@@ -95,7 +103,7 @@ class Admission:
         if self.is_saturated(now_ms):
             latency_ms = max(latency_ms, timeout_ms // 6)  # other nodes' writes may lengthen it at any time
         needed_ms = min(MARGIN * latency_ms + MARGIN_MS, (timeout_ms + latency_ms) // 2, 4 * timeout_ms // 5)
-        return now_ms - self.excused_ms + (needed_ms if term == self._term else 0)
+        return now_ms - self._excused_ms + (needed_ms if term == self._term else 0)
 
     def lets_pass(self, request: Request) -> bool:
         """Tell whether a request goes ahead of the queue: a client's only one, if it is small."""
@@ -112,6 +120,9 @@ class Admission:
 
     def tick(self, excused_ms: int) -> None:
         """Follow the clock of the deadlines, and forget the answered requests."""
-        self.excused_ms = excused_ms
+        passed_ms, self._excused_ms = excused_ms - self._excused_ms, excused_ms
+        counted_ms = min(passed_ms, self._batch_ms)
+        self._batch_ms -= counted_ms
+        self.long_ms += passed_ms - counted_ms
         if self.light:
             self.light = {one for one in self.light if one.replies is None}

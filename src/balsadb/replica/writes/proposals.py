@@ -68,7 +68,7 @@ class Payload:
         """The reads pipelined between the writes, as (position in the batch, command). They run only on this
         node (rule P6)."""
         self.left_ms = 0
-        """When it was proposed, on the clock of the deadlines."""
+        """When it was proposed, less `Admission.long_ms`."""
         self.window_bytes = 0
         """The bytes in flight then, with its own."""
 
@@ -251,7 +251,7 @@ class Proposals(RequestQueue):
         payload = Payload(batch, term, data, requests, reads)
         self._window.append(payload)
         self._window_bytes += len(data)
-        payload.left_ms, payload.window_bytes = now_ms - self.admission.excused_ms, self._window_bytes
+        payload.left_ms, payload.window_bytes = now_ms - self.admission.long_ms, self._window_bytes
         return True
 
     def _take(
