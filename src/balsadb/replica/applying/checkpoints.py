@@ -185,10 +185,11 @@ class Checkpoints:
             marks.append((index, self._logged_bytes))
             while marks[1][0] <= peer.match:
                 del marks[0]
-            if marks[0][0] < core.log.base_index:
+            reached = max(marks[0][0], peer.match)
+            if reached < core.log.base_index:
                 self.sent(follower, 0)
             else:
-                self._sending[follower] = marks[0][0], marks[0][1], self._sending[follower][2]
+                self._sending[follower] = reached, marks[0][1], self._sending[follower][2]
 
     def sending(self, follower: NodeId, index: Index, size: int) -> None:
         """Record the start of a transfer to `follower` of a snapshot at `index`, of `size` bytes."""
