@@ -21,7 +21,7 @@ SMALL = Usage(free=90_000 * MIB, state=64 * MIB, upper=0, is_layered=False, is_m
 
 def purge_of(tombstones: int) -> tuple[TombstonePurge, Mock]:
     count = Mock(return_value=tombstones)
-    return TombstonePurge(Mock(count_tombstones=count)), count
+    return TombstonePurge(Mock(count_tombstones=count, oldest_view=lambda: None)), count
 
 
 @pytest.mark.parametrize(
@@ -48,11 +48,35 @@ def test_a_node_that_always_deletes_purges_for_a_small_part_of_the_time():
     assert seconds[-1] > 950
 
 
+@pytest.mark.parametrize(
+    ("usage", "checkpoint_seconds", "first"),
+    [
+        (SMALL, 1_000, 316),
+        (SMALL, 300, None),
+        (SMALL._replace(is_merged=True), 1_000, None),
+        (SMALL._replace(state=MIB // 2), 1_000, None),
+    ],
+    ids=["quiet", "not for long enough", "nothing to merge", "tiny"],
+)
+def test_a_quiet_state_is_purged_without_tombstones(usage, checkpoint_seconds, first):
+    purge, _ = purge_of(0)
+    seconds = [now for now in range(600) if purge.is_on(now, usage, now // checkpoint_seconds, False)]
+    assert seconds == ([] if first is None else list(range(first, first + 5)))
+
+
 def test_few_tombstones_are_counted_again_only_after_a_checkpoint():
     purge, count = purge_of(0)
     for now, checkpoints in enumerate([0, 0, 0, 1, 1]):
         purge.is_on(now, SMALL, checkpoints, False)
     assert count.call_count == 2
+
+
+def test_a_purge_waits_for_a_read_view_of_an_older_checkpoint():
+    store = Mock(count_tombstones=lambda: 20_000, oldest_view=lambda: Mock(opened=5))
+    purge = TombstonePurge(store)
+    assert not purge.is_on(10, SMALL, 1, False)
+    store.oldest_view = lambda: Mock(opened=11)
+    assert purge.is_on(12, SMALL, 1, False)
 
 
 @pytest.mark.slow
