@@ -118,13 +118,14 @@ HOT = (
 COLD = {
     "client/core/cluster": "cluster_map hello lineage",
     "client/failover": "errors",
-    "kv/apply": "notifications",
+    "kv/apply": "notifications owners",
     "kv/commands": "acl changes cluster config connection copy data_types databases define describe dump "
     "functions json_edits json_keys json_reads json_writes lcs memory raft search sentinel server slots "
     "stream_info subcommands transactions value_copies wait",
     "kv/protocol": "errors event_classes setting_types",
     "kv/state": "libraries search_cache",
     "kv/store": "memory_backend merge",
+    "kv/types": "tree_checks",
     "raft": "handover invariants membership",
     "replica": "messages",
 }

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balsadb.kv.apply.pruning import SPARE_ENTRIES
+from balsadb.kv.apply.pruning import QUIET_MS, SPARE_ENTRIES
 from balsadb.kv.protocol.features import NEWEST, SOUND, TRANSPARENT
 from balsadb.kv.state.faults import EXPIRY_PAUSE_MS
 from balsadb.replica.messages import ApplyReport
@@ -183,6 +183,42 @@ def test_writes_that_leave_nothing_stale_are_counted_exactly(lines):
         rig.do(*[line.format(key=key, ms=10**9 + tick) for key in range(100) for line in lines])
         assert rig.machine.databases.expiry_entries == expiry_entries(rig)
         rig.tick()
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["SET k v EX 1000", "SET k v"],
+        ["SET k v EX 1000", "EXPIRE k 2000", "DEL k"],
+        ["SET k v EX 1000", "FLUSHDB"],
+        ["HSETEX k EX 1000 FIELDS 1 f v", "DEL k"],
+    ],
+    ids=" ".join,
+)
+def test_the_last_stale_entry_is_pruned_once_the_log_is_quiet(lines):
+    rig = Leader()
+    rig.do("HSETEX other EX 1000 FIELDS 1 f v", database=1)
+    for _ in range(2):
+        rig.do(*lines)
+        settle(rig)
+        assert expiry_entries(rig) > 1
+        assert rig.now_ms < rig.replica._own_entries.due_ms(rig.now_ms) <= rig.now_ms + QUIET_MS
+        rig.pass_time(QUIET_MS)
+        settle(rig)
+        assert expiry_entries(rig) == 1
+    index = rig.node.last_index
+    rig.pass_time(2 * QUIET_MS)
+    settle(rig)
+    assert rig.node.last_index == index, "one pass is enough"
+
+
+def test_an_exact_expiry_index_is_not_pruned():
+    rig = Leader()
+    rig.do("SET k v EX 1000", "SET k v EX 500", "SET gone v EX 1000", "DEL gone")
+    index = rig.node.last_index
+    rig.pass_time(2 * QUIET_MS)
+    settle(rig)
+    assert rig.node.last_index == index
 
 
 @pytest.mark.slow

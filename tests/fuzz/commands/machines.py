@@ -9,9 +9,11 @@ from collections.abc import Callable
 from contextlib import closing, nullcontext
 
 from balsadb.kv.apply.acl import DEFAULT
+from balsadb.kv.apply.background import JOBS, STEP, Progress
 from balsadb.kv.apply.blocking import awaited_by
 from balsadb.kv.apply.cold_keys import Needs
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.apply.pruning import may_be_stale
 from balsadb.kv.apply.read_view import ReadView, may_be_long
 from balsadb.kv.commands.needs import Need
 from balsadb.kv.protocol.batch import RUN_AS, encode_batch
@@ -47,6 +49,9 @@ CACHE_BYTES = 2_000
 PREFETCH_BYTES = 50_000
 REQUEST_STEPS_MAX = 8 * SCRIPT_STEPS
 """A transaction has the steps of four scripts, and as many for the elements that their commands look at."""
+OWNERS_ENTRIES = 8
+"""The check for owners reads every item, so it runs only after so many entries."""
+SETTLING_STEPS_MAX = 1_000
 COPIES = 16
 """Of what an entry writes and returns, with those that the fuzzer makes to compare it."""
 DIFFERENT_LINES = 50
@@ -104,12 +109,15 @@ class Machines:
                 self.cold.freeze()
             case Do.WRITE:
                 write_all(self.cold)
+                require(not self._base.count_orphans(), "no orphaned value or patch")
             case Do.RESTART:
                 self._restart()
             case Do.RECOUNT:
                 counted, found = self.warm.databases.usage()[:2], recount(self.warm)
                 require(counted == found, "exact sizes", counted, found)
                 require(self.warm.databases.total_size == sum(found[0]), "exact total size")
+            case Do.SETTLE:
+                self._settle()
             case Do.SEARCH:
                 self._check_search(step)
             case Do.AUDIT:
@@ -153,8 +161,30 @@ class Machines:
         if self.warm.level < SOUND:
             self._may_share_pages |= any(word.upper() == b"COPY" for argv in step.commands for word in argv)
         if not self._may_share_pages:
-            flaws = self.warm.statistics.flaws()
+            flaws = self.warm.statistics.flaws(with_owners=len(self._log) % OWNERS_ENTRIES == 0)
             require(not flaws, "a sound structure", *flaws)
+
+    def _settle(self) -> None:
+        """Run the steps that a leader would, and then those that it would once the log is quiet."""
+        warm = self.warm
+        if not warm.features.pruned_expiry_index or self._may_share_pages:
+            return
+        time_ms = warm.log_time_ms
+        for begins_pass in (False, True):
+            for _ in range(SETTLING_STEPS_MAX):
+                next_ms = warm.store.deadlines.next_ms
+                has_expired = next_ms is not None and next_ms <= time_ms
+                is_quiet = begins_pass and may_be_stale(warm.databases, warm.store)
+                progress = Progress(warm.databases, warm.state, warm.store, has_expired, is_quiet)
+                if not (due := [[STEP, job.name, b"64"] for job in JOBS if job.is_due(progress)]):
+                    break
+                self._entry(step := Step(Do.ENTRY, tuple(due), 0, time_ms))
+                self._check_structure(step)
+                begins_pass = False
+            require(not due, "background work ends", due)
+        require(not (flaws := warm.statistics.flaws()), "a sound structure", *flaws)
+        stale = warm.statistics.count_stale_expiry_entries()
+        require(not stale, "no stale expiry entry", stale)
 
     def _next_sequence(self) -> int:
         """Return the sequence number of the next payload, which jumps after an entry that ended early."""

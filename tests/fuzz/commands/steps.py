@@ -60,6 +60,8 @@ class Do(Enum):
     """The search in `question` is compared with the documents."""
     AUDIT = "audit"
     """Digests are compared, and MEMORY USAGE of the keys in the one command."""
+    SETTLE = "settle"
+    """The background jobs run until none has work. No expiry index entry may then be stale."""
     SUSPEND = "suspended search"
     """The cold machine opens a read view for `question`. This and the next steps are of `fuzz.searches`."""
     RESUME = "resume"
@@ -154,7 +156,7 @@ class Plan:
                 yield from self._around_restarts()
             if remedies := self.generator.remedies():
                 yield self._step(Do.ENTRY, *remedies)
-        yield from (Step(Do.WRITE), Step(Do.RESTART), self._audit(), Step(Do.RECOUNT))
+        yield from (Step(Do.WRITE), Step(Do.RESTART), self._audit(), Step(Do.RECOUNT), Step(Do.SETTLE))
 
     def _draw(self) -> Iterator[Step]:
         rng, generator = self._rng, self.generator

@@ -53,6 +53,7 @@ class Plan:
                 yield replace(self._step(do), question=self._queries.draw(has_guest=True))
             yield self._step(Do.RESUME)
         yield from (Step(Do.WRITE), Step(Do.RESTART), Step(Do.AUDIT, ([],)), Step(Do.RECOUNT))
+        yield Step(Do.SETTLE)
 
     def _write(self) -> Step:
         if self._rng.random() < 0.85:

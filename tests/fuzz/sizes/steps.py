@@ -56,6 +56,7 @@ class Plan:
             yield from self._resize(grows=False)
             yield from self._resize(grows=True)
         yield from (Step(Do.WRITE), Step(Do.RESTART), Step(Do.AUDIT, ([],)), Step(Do.RECOUNT))
+        yield Step(Do.SETTLE)
 
     def _resize(self, grows: bool) -> Iterator[Step]:
         """Resize one key of the kind or both, and use them."""

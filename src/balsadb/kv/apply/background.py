@@ -12,7 +12,7 @@ from typing import Final
 
 from balsadb.kv.apply.eviction import MEASURE, measure
 from balsadb.kv.apply.expiring_keys import expire_backlog
-from balsadb.kv.apply.pruning import begin_pass, is_bloated, prune
+from balsadb.kv.apply.pruning import begin_pass, is_bloated, may_prune, prune
 from balsadb.kv.apply.sweeping import sweep
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_command
 from balsadb.kv.protocol.numbers import integer
@@ -36,12 +36,8 @@ class Progress:
     state: SharedState
     store: CachedStore
     has_expired: bool
-
-    @property
-    def may_prune(self) -> bool:
-        """Tell whether the expiry index has entries that a step could visit."""
-        is_on = self.store.buffer.features.pruned_expiry_index and not self.state.shards.holds_others
-        return is_on and self.store.deadlines.next_ms is not None
+    is_quiet: bool
+    """True if the expiry index may have stale entries, and the log has been quiet for `pruning.quiet_ms`."""
 
 
 @dataclass(frozen=True)
@@ -72,9 +68,13 @@ SWEEPING: Final = Job(
     b"SWEEP", lambda now: bool(now.state.shards.map.sweeps), sweep, (b"RAFT.SHARD", b"SWEEP")
 )
 REWINDING: Final = Job(
-    b"REWIND", lambda now: is_bloated(now.databases, now.store) and now.may_prune, begin_pass
+    b"REWIND",
+    lambda now: now.is_quiet or (is_bloated(now.databases, now.store) and may_prune(now.state, now.store)),
+    begin_pass,
 )
-PRUNING: Final = Job(b"PRUNE", lambda now: now.databases.unpruned is not None and now.may_prune, prune)
+PRUNING: Final = Job(
+    b"PRUNE", lambda now: now.databases.unpruned is not None and may_prune(now.state, now.store), prune
+)
 JOBS: Final = (EXPIRING, MEASURING, INDEXING, COMPACTING, SWEEPING, REWINDING, PRUNING)
 
 

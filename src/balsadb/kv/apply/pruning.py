@@ -4,7 +4,8 @@ A command can't always delete an entry that it makes stale: a blind SET does not
 entry of an extended TTL has an earlier time than the record, a hash has entries for its fields, and FLUSHDB
 visits no key. So commands only keep an upper bound of the index's size. Once that is twice what the keys can
 need, the leader begins a *pass* over the index. A pass thus visits about two entries for each that may be
-stale. The first one begins with feature level 8, or after a restore.
+stale. Fewer stale entries are left to a pass that begins when the log has long been quiet. The first pass
+begins with feature level 8, or after a restore.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.shared import SharedState
 from balsadb.kv.state.steps import VISIT_WORK, Step
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.databases import DATABASES, Databases
@@ -23,21 +25,43 @@ from balsadb.kv.types.hashes import Hash, has_deadlines, is_stub_with_deadlines
 
 SPARE_ENTRIES: Final = 1_024
 """So many stale entries are not worth a pass."""
+QUIET_MS: Final = 60_000
+"""Fewer stale entries are pruned once the log has been quiet for this long, and a millisecond more for each
+entry. That keeps such passes to about a hundredth of the time."""
 PREFETCHED_ENTRIES_MAX: Final = 2_048
 """Finding what to prefetch can't be suspended. A larger step reads its remaining keys when it runs."""
 _ENTRIES_PER_RECORD: Final = 4
 """Only a checkpoint frees the space of deleted entries. So many bring it as much closer as a flushed key."""
 
 
+def may_prune(state: SharedState, store: CachedStore) -> bool:
+    """Tell whether the expiry index has entries that a step could visit."""
+    is_on = store.buffer.features.pruned_expiry_index and not state.shards.holds_others
+    return is_on and store.deadlines.next_ms is not None
+
+
 def is_bloated(databases: Databases, store: CachedStore) -> bool:
     """Tell whether a new pass is worth its work. Replicas may disagree, so only the leader asks."""
-    if databases.expiry_entries <= SPARE_ENTRIES:
-        return False
-    if databases.unpruned is not None or databases.unmeasured is not None:
+    if databases.expiry_entries <= SPARE_ENTRIES or not may_be_stale(databases, store):
         return False
     hashes = sum([databases.count_of(number, HASH) for number in range(DATABASES)])
-    needed = sum(databases.volatile) - store.key_count.ended_ttls + hashes
-    return databases.expiry_entries > 2 * needed + SPARE_ENTRIES
+    return databases.expiry_entries > 2 * (_ttls(databases, store) + hashes) + SPARE_ENTRIES
+
+
+def may_be_stale(databases: Databases, store: CachedStore) -> bool:
+    """Tell whether the index may have more entries than the keys' TTLs need, and a new pass could begin."""
+    if databases.unpruned is not None or databases.unmeasured is not None:
+        return False
+    return databases.expiry_entries > _ttls(databases, store)
+
+
+def quiet_ms(databases: Databases) -> int:
+    """Return for how long the log must be quiet before an index that is not bloated is pruned."""
+    return QUIET_MS + databases.expiry_entries
+
+
+def _ttls(databases: Databases, store: CachedStore) -> int:
+    return sum(databases.volatile) - store.key_count.ended_ttls
 
 
 def begin_pass(space: Keyspace, step: Step) -> None:
@@ -88,7 +112,7 @@ def _prune_from(space: Keyspace, start: bytes, step: Step) -> None:
         visited[entry] = None
         entry_ms, names = split_expiry_entry(entry)
         for name in names:
-            for deadline_ms in _deadlines(space, name, step):
+            for deadline_ms in needed_times(space, name, step):
                 if deadline_ms >= entry_ms:  # an earlier time has an entry that the pass has left behind
                     needed[make_expiry_entry(deadline_ms, name)] = None
         if step.is_over:
@@ -104,7 +128,7 @@ def _prune_from(space: Keyspace, start: bytes, step: Step) -> None:
         space.databases.count_expiry_entry(entry, 1)
 
 
-def _deadlines(space: Keyspace, name: bytes, step: Step) -> list[int]:
+def needed_times(space: Keyspace, name: bytes, step: Step) -> list[int]:
     """Return when a key expires and when its first hash field does, with 0 for never."""
     store, database = space.store, _database_of(space, name)
     cell = None if database is None else store.peek(name)

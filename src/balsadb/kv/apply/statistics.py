@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from balsadb.kv.apply.owners import check_owners, count_stale_entries
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.own_keys import all_keys
 from balsadb.kv.store.databases import DATABASES
@@ -11,7 +12,7 @@ from balsadb.kv.store.structure import Flaw, check_expiry_index, check_structure
 
 
 class Statistics:
-    """Counts of keys, scripts and parts. Only `keys` and `flaws` read the disk."""
+    """Counts of keys, scripts and parts. The properties don't read the disk."""
 
     def __init__(self, reader: Keyspace) -> None:
         self._space = reader
@@ -64,8 +65,13 @@ class Statistics:
         """Yield all keys of a database in byte order."""
         return all_keys(self._space, database)
 
-    def flaws(self) -> list[Flaw]:
-        """Check the structure of the state, with a full scan."""
+    def flaws(self, *, with_owners: bool = True) -> list[Flaw]:
+        """Check the structure of the state, with a full scan. `with_owners` also checks what pages hold."""
         store, databases = self._space.store, self._space.databases
         flaws = check_structure(store.sorted_items(), databases, store.key_count.exact())
-        return flaws + check_expiry_index(store.deadlines, databases)
+        flaws += check_expiry_index(store.deadlines, databases)
+        return check_owners(self._space) if with_owners and not flaws else flaws
+
+    def count_stale_expiry_entries(self) -> int:
+        """Return how many entries of the expiry index the next pass would delete, with a full scan."""
+        return count_stale_entries(self._space)

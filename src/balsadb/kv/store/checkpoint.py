@@ -132,6 +132,9 @@ class Backend(Protocol):
     def expiry_entries(self, start: bytes, count: int) -> list[bytes]:
         """Return up to `count` sorted expiry index entries from `start` on. Safe in a worker thread."""
 
+    def count_orphans(self) -> int:
+        """Return how many large values and patches belong to no record. This is a full scan."""
+
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield (id, encoded session) for all sessions."""
 

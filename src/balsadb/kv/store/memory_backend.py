@@ -8,7 +8,7 @@ from heapq import nsmallest
 from balsadb.errors import InvariantError
 from balsadb.kv.store.key_encoding import Range, is_within
 from balsadb.kv.store.large_values import inline_value, joined_records, with_values
-from balsadb.kv.store.patches import read_records, whole_records
+from balsadb.kv.store.patches import count_orphaned_patches, read_records, whole_records
 from balsadb.kv.store.records import Record, decode_deadline, decode_record, holds_stub
 from balsadb.kv.store.work_meter import WorkMeter
 
@@ -148,6 +148,11 @@ class MemoryBackend:
     def expiry_entries(self, start: bytes, count: int) -> list[bytes]:
         """Return up to `count` sorted expiry index entries from `start` on."""
         return nsmallest(count, (entry for entry in self.expiry_index if entry >= start))
+
+    def count_orphans(self) -> int:
+        """Return how many large values and patches belong to no record."""
+        values = sum(1 for name in self.values if not holds_stub(self.records.get(name, b"")))
+        return values + count_orphaned_patches(sorted(self.records))
 
     def sessions(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield (id, encoded session) for all sessions."""

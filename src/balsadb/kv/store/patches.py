@@ -13,6 +13,7 @@ backend always get pages with their patches applied.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain, pairwise
 
 from balsadb.kv.store.key_encoding import is_page, is_patch, patch_name
 from balsadb.kv.store.pages import apply_patch
@@ -52,6 +53,12 @@ def whole_records(stored: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes
             yield next_name, next_data
     if name:
         yield name, data
+
+
+def count_orphaned_patches(names: Iterable[bytes]) -> int:
+    """Given a backend's sorted storage keys, return how many are patches without a page."""
+    pairs = pairwise(chain([b""], names))
+    return sum(1 for before, name in pairs if is_patch(name) and name != patch_name(before))
 
 
 def _patched(record: Record, data: bytes) -> Record:

@@ -110,13 +110,9 @@ class OwnEntries:
             return now_ms
         if self._offset_to_record() is not None:  # `move_clock` has stepped log time
             return now_ms
-        deadline_ms = self._machine.next_deadline_ms
+        times = [ms for ms in (self._machine.next_deadline_ms, self.pacer.pruning_ms) if ms is not None]
         # Log time may be slewed by a millisecond meanwhile.
-        return (
-            FOREVER
-            if deadline_ms is None
-            else self._node.core.steady_ms + deadline_ms - self._node.stamp_ms - 1
-        )
+        return self._node.core.steady_ms + min(times) - self._node.stamp_ms - 1 if times else FOREVER
 
     def _bind_members(self) -> None:
         """Propose a configuration with the store ids and client addresses from peers' `Hello`s (rule W5)."""

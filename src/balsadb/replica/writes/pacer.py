@@ -10,8 +10,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.apply.background import EXPIRING, JOBS, PRUNING, STEP, STEP_SIZE_MAX, Job, Progress
+from balsadb.kv.apply.background import EXPIRING, JOBS, PRUNING, REWINDING, STEP, STEP_SIZE_MAX, Job, Progress
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.apply.pruning import may_be_stale, may_prune, quiet_ms
 from balsadb.kv.protocol.errors import skipped, undone
 from balsadb.kv.protocol.limits import STEP_WORK
 from balsadb.kv.protocol.reply import OK
@@ -67,6 +68,8 @@ class Pacer:
         """On an overloaded machine a step takes longer than its work suggests, so a rest follows it too."""
         self._has_due = False
         self._unpaid_work = 0
+        self._pruned_index = 0
+        """Up to this index, only steps have followed the beginning of the last pass over the expiry index."""
         requests.on_own_answered = self._end_step
 
     def tick(self) -> None:
@@ -84,6 +87,15 @@ class Pacer:
         """Tell whether a job had work at the last tick, even one that rests after a failure."""
         return self._has_due or any(until_ms > self._node.stamp_ms for until_ms in self._paused_ms.values())
 
+    @property
+    def pruning_ms(self) -> int | None:
+        """The log time at which the expiry index is pruned if no entry comes before; None for never."""
+        machine = self._machine
+        if machine.applied_index <= self._pruned_index or not may_be_stale(machine.databases, machine.store):
+            return None
+        can_run = may_prune(machine.state, machine.store)
+        return machine.log_time_ms + quiet_ms(machine.databases) if can_run else None
+
     def _end_step(self, request: Request) -> None:
         if request not in self.in_flight:
             return
@@ -99,6 +111,8 @@ class Pacer:
             if work in (undone(machine.applied_index), skipped(machine.applied_index)):
                 self._paused_ms[job.name] = self._node.stamp_ms + EXPIRY_PAUSE_MS
             return
+        applied = machine.applied_index
+        self._pruned_index = applied if job is REWINDING else min(self._pruned_index + 1, applied)
         if not is_for_writers:
             self._pause_until = rest_until(self._proposed_at, self._slices.seconds())
             self._unpaid_work += work
@@ -138,7 +152,9 @@ class Pacer:
         deadline_ms = machine.store.deadlines.next_ms
         paused_ms = machine.safeguards.expiry_paused_ms
         has_expired = deadline_ms is not None and max(deadline_ms, paused_ms) <= machine.log_time_ms
-        progress = Progress(machine.databases, machine.state, machine.store, has_expired)
+        pruning_ms = self.pruning_ms
+        is_quiet = pruning_ms is not None and pruning_ms <= self._node.stamp_ms
+        progress = Progress(machine.databases, machine.state, machine.store, has_expired, is_quiet)
         return [
             job
             for job in self._jobs

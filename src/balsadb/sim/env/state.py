@@ -31,6 +31,7 @@ class SimulatedStore:
         self.slice, self.last_key, self.expiry_entries = base.slice, base.last_key, base.expiry_entries
         self.sorted_items, self.sessions, self.batch = base.sorted_items, base.sessions, base.batch
         self.parts, self.view, self.open_views = base.parts, base.view, 0
+        self.count_orphans = base.count_orphans
         self.get_shallow = base.get_shallow
         self._state = state
 

@@ -12,13 +12,15 @@ from balsadb.errors import LocalFault
 from balsadb.kv.protocol.errors import ViewClosed
 from balsadb.kv.store.key_encoding import Range, is_key, is_page
 from balsadb.kv.store.large_values import joined_records, with_values
-from balsadb.kv.store.patches import read_records, whole_records
-from balsadb.kv.store.records import Record, decode_deadline, decode_record
+from balsadb.kv.store.patches import count_orphaned_patches, read_records, whole_records
+from balsadb.kv.store.records import Record, decode_deadline, decode_record, holds_stub
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
 from balsadb.storage.io.failures import state_failure
 from balsadb.storage.state.checkpoint_batch import (
     EXPIRY,
     EXPIRY_END,
+    LARGE_VALUE,
+    LARGE_VALUES_END,
     NAMED_RECORD,
     RECORD,
     RECORDS_END,
@@ -187,6 +189,13 @@ class StateReader:
             cursor.next()
         self._do("read", cursor.status)
         return found
+
+    def count_orphans(self) -> int:
+        """Return how many large values and patches belong to no record. This is a full scan."""
+        owners = (key[len(LARGE_VALUE) :] for key, _ in self._range(LARGE_VALUE, LARGE_VALUES_END))
+        values = sum(1 for key in owners if not holds_stub(self._lookup([key])[0] or b""))
+        names = (stored_name(key) for key, _ in self._range(NAMED_RECORD, RECORDS_END))
+        return values + count_orphaned_patches(names)
 
     def raw_records(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield all encoded records with their RocksDB keys, in key order.
