@@ -17,7 +17,10 @@ from kit.waiting import wait_until
 
 KEYS = [b"price:%d" % number for number in range(2_000)]
 RENEWALS = 50
-RENEW = b"for _, key in ipairs(KEYS) do redis.call('SET', key, 1) redis.call('PEXPIREAT', key, ARGV[1]) end"
+RENEW = (
+    b"for n, key in ipairs(KEYS) do redis.call('SET', key, 1) redis.call('PEXPIREAT', key, ARGV[1] + n) end"
+)
+"""Each key expires a millisecond after the one before."""
 
 
 def stored_entries(cluster):
@@ -27,9 +30,13 @@ def stored_entries(cluster):
         return list(machine.store.deadlines)
 
 
+def state_bytes(cluster):
+    return sum(file.stat().st_size for file in cluster.nodes[1].data_dir.glob("group-0/state/*/*.sst"))
+
+
 @pytest.mark.slow
 @pytest.mark.extra
-def test_only_the_entries_of_live_keys_are_left(tmp_path):
+def test_the_state_shrinks_and_every_key_expires_on_time(tmp_path):
     release = sources("0.7.0", tmp_path / "release")
     with ExitStack() as stack:
         older = stack.enter_context(LocalCluster(1, directory=tmp_path / "data", command=serve_of(release)))
@@ -38,8 +45,19 @@ def test_only_the_entries_of_live_keys_are_left(tmp_path):
                 assert connection.call(b"EVAL", RENEW, b"%d" % len(KEYS), *KEYS, b"%d" % deadline_ms) is None
         assert len(stored_entries(older)) == len(KEYS) + 100_000
         older.stop(1)
+        before = state_bytes(older)
         newer = twin(stack, older, **{"auto-finish-upgrades": True})
         newer.start(1)
         newer.wait_ready()
-        live = sorted(make_expiry_entry(FAR_MS, key) for key in KEYS)
+        live = sorted(make_expiry_entry(FAR_MS + number, key) for number, key in enumerate(KEYS, 1))
         wait_until(lambda: stored_entries(newer) == live, 120, "the index is pruned", every=1)
+        wait_until(
+            lambda: state_bytes(newer) < before / 3, 120, "the state shrinks", despite=FileNotFoundError
+        )
+        newer.stop(1)
+        with _machine(str(newer.nodes[1].data_dir)) as machine:
+            for expired in range(len(KEYS) + 1):
+                machine.apply_empty(machine.applied_index + 1, machine.applied_term, FAR_MS + expired)
+                assert len(machine) == len(KEYS) - expired
+                assert expired == 0 or machine.store.get(KEYS[expired - 1]) is None
+            assert list(machine.store.deadlines) == []

@@ -70,6 +70,28 @@ BREACHES = {
             ),
         ),
     ),
+    "stale expiry entries stay": Breach(
+        "tests/e2e/twin",
+        "bytes on disk",
+        (
+            Edit(
+                "kv.apply.pruning:may_prune",
+                "return is_on and store.deadlines.next_ms is not None",
+                "return False",
+            ),
+        ),
+    ),
+    "tombstones stay": Breach(
+        "tests/e2e/twin",
+        "CPU time of KEYS *",
+        (
+            Edit(
+                "server.runtime.tombstones:TombstonePurge.is_on",
+                "not usage.is_merged and not is_copied",
+                "False",
+            ),
+        ),
+    ),
 }
 
 
