@@ -55,6 +55,7 @@ class TwinProbe(probe.Probe):
         replica = self.server.replica
         await until(lambda: not replica.is_busy)
         limits.trim(self.server)
+        replica.messages._messages.clear()
         with patch.object(replica.store.cache, "bytes_max", 0):
             while replica.store.cache.trim():
                 pass
