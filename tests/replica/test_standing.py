@@ -75,7 +75,7 @@ def test_an_operators_transfer_is_remembered_for_a_while(words, is_pinned, has_r
 
 
 def stall_disk(replica) -> None:
-    replica.disk.began(0)
+    replica.disk.began(0, 0)
     replica.tell_time(replica.options.slow_disk_ms, WALL_MS)
 
 
