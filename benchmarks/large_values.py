@@ -62,7 +62,7 @@ class Cap:
     def look(self, *, anew: bool = False) -> list[int]:
         """Return each node's peak in MiB. With `anew`, also reset the peaks."""
         with self._lock:
-            for node in self._cluster.nodes.values():
+            for node in list(self._cluster.nodes.values()):
                 if node.running and (pid := node.pid) is not None:
                     with contextlib.suppress(OSError):  # the process has exited
                         self._look_at(node.id, pid, anew)
@@ -74,7 +74,7 @@ class Cap:
     def _look_at(self, node: int, pid: int, anew: bool) -> None:
         found = re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())
         peak = int(found[1]) >> 10 if found else 0
-        self._peaks[node] = max(self._peaks[node], peak)
+        self._peaks[node] = max(self._peaks.get(node, 0), peak)
         if peak > self._mib:
             os.kill(pid, signal.SIGKILL)
         elif anew:

@@ -27,8 +27,8 @@ from balsadb.testing import LocalCluster
 from harness import BenchError, pack_command, run_main, say, split_address
 from kit.waiting import wait_until
 from large_values import MIB, PATIENCE_SECONDS, expect
+from limit_rig import Client
 from report import print_rows
-from size_limits import Client
 
 SLACK_MIB: Final = 48
 """The part of a node's own 256 MiB that a row may use: the small cache, code, and a request in flight."""

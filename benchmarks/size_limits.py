@@ -1,327 +1,370 @@
-"""Three nodes at each limit on the size of a command and just past it, while other clients go on.
+"""Runs each limit of docs/limits.md at its maximum, on nodes that are killed above 2 GiB.
 
-    python benchmarks/size_limits.py --only values arguments
+    python benchmarks/size_limits.py --only values json --nodes 3
 
-Nodes have their default settings, and each is killed when it exceeds `--cap-mib`. Another process sends a SET
-or a GET to the same node every 50 ms; its latency counts from when the command was due. The exit status is 1
-when a reply was wrong, the other client got an error, the term changed, a node died or the digests differ.
+Each group of limits gets new nodes with default settings but for a longer request timeout.
+After a large write the nodes are killed, so that
+they replay it, and every row ends with a checkpoint. A group ends with a restart. Meanwhile
+another process sends a SET or a GET every 50 ms; its wait counts from when the command was due. The exit
+status is 1 when a node died, a reply was wrong, the other client got an error, or the term changed.
 """
 
 from __future__ import annotations
 
 import argparse
-import multiprocessing
-import socket
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from multiprocessing.connection import Connection as Pipe
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-import hiredis
-
-from balsadb.kv.protocol.limits import CURRENT, SCRIPTS_MAX
+from balsadb.errors import BalsaError
+from balsadb.kv.protocol.limits import CURRENT, KEY_BYTES_MAX, SCRIPTS_MAX, SESSIONS_MAX, USERS_MAX
+from balsadb.kv.search.rows import TERMS_MAX, UNICODE_WORDS_MAX
 from balsadb.kv.state.scan_cursors import CURSORS_MAX
 from balsadb.resp.parser import ARGUMENTS_MAX
-from balsadb.server.clients.dispatch.transaction import QUEUED_COMMANDS_MAX
+from balsadb.server.clients.dispatch.transaction import QUEUED_COMMANDS_MAX, WATCHED_KEYS_MAX
 from balsadb.testing import LocalCluster
-from harness import BenchError, Machine, pack_command, raft_fact, run_main, say, split_address
-from kit.waiting import wait_until
+from harness import BenchError, Machine, pack_command, run_main, say
+from kit.waiting import TimedOut
 from large_values import MIB, PATIENCE_SECONDS, Cap, expect
+from limit_rig import Client, Rig
 from report import print_rows
 
-PROBE_SECONDS = 0.05
-PROBE_VALUE = bytes(100)
-REFUSAL_SECONDS_MAX = 1.0
 FILL_ITEMS = 10_000
-SPIN = b"local n = 0 for i = 1, tonumber(ARGV[1]) do n = n + i % 7 end return redis.call('INCR', 'spun')"
+LONGEST = CURRENT.value_bytes
+ELEMENT_BYTES = 110
+"""With elements of this length, a command is close to the limits on its bytes and on its elements at once."""
+TOO_MUCH = "would change more than"
+is_ok = b"OK".__eq__
 
 
-class Client:
-    """A connection that sends a whole pipeline before it reads, as most Redis clients do."""
-
-    def __init__(self, address: str) -> None:
-        self._socket = socket.create_connection(split_address(address), PATIENCE_SECONDS)
-        self._reader = hiredis.Reader()
-        self.sent_at = 0.0
-
-    def send(self, data: bytes, count: int = 1) -> list[Any]:
-        """Send `count` encoded commands, and return their replies."""
-        self._socket.sendall(data)
-        self.sent_at = time.monotonic()
-        replies: list[Any] = []
-        while len(replies) < count:
-            if (reply := self._reader.gets()) is not False:
-                replies.append(reply)
-            elif received := self._socket.recv(MIB):
-                self._reader.feed(received)
-            else:
-                raise BenchError("the node has closed the connection")
-        return replies
-
-    def ask(self, *argv: str | bytes) -> Any:
-        """Send one command, and return its reply."""
-        return self.send(pack_command(*argv))[0]
+def batches(count: int) -> Iterator[range]:
+    """Yield the numbers below `count`, as many at a time as one command should take."""
+    return (range(first, min(count, first + FILL_ITEMS)) for first in range(0, count, FILL_ITEMS))
 
 
-def probe(address: str, pipe: Pipe) -> None:
-    """Send commands at a fixed rate until told to stop; then report their latencies and errors."""
-    client, due = Client(address), time.monotonic()
-    latencies: list[float] = []
-    errors: list[str] = []
-    while not pipe.poll(max(0.0, due - time.monotonic())) or not latencies:
-        reply = client.ask("GET", "probe") if len(latencies) % 2 else client.ask("SET", "probe", PROBE_VALUE)
-        latencies.append(time.monotonic() - due)
-        errors += [str(reply)] if isinstance(reply, hiredis.ReplyError) else []
-        due += PROBE_SECONDS
-    pipe.send((sorted(latencies), errors))
+def element(number: int) -> bytes:
+    """Return a different element for each number, in no order."""
+    return b"%0*d" % (ELEMENT_BYTES, number * 7_919 % 1_000_000_007)
 
 
-class Rows:
-    """The measurements. Commands go to a follower, so that they cross the network once more."""
-
-    def __init__(self, cluster: LocalCluster, cap_mib: int, scale: float) -> None:
-        self._cluster, self._scale = cluster, scale
-        self._cap = Cap(cluster, cap_mib)
-        Client(cluster.servers[0]).ask("HSET", "the feature level", "is", "raised")
-        self._term = raft_fact(cluster.servers[0], "raft_term")
-        self._address = cluster.servers[raft_fact(cluster.servers[0], "raft_leader") % len(cluster.servers)]
-        self._client = Client(self._address)
-        self._last: Any = None
-        self.rows: list[list[str]] = []
-
-    def _row(self, name: str, data: bytes, check: Callable[[Any], object], count: int = 1) -> float:
-        """Run encoded commands beside the other client; return the seconds since their last byte was sent."""
-        self._cap.look(anew=True)
-        ours, theirs = multiprocessing.Pipe()
-        other = multiprocessing.Process(target=probe, args=(self._address, theirs), daemon=True)
-        other.start()
-        began = time.monotonic()
-        replies = self._client.send(data, count)
-        ended, self._last = time.monotonic(), replies[-1]
-        ours.send(None)
-        latencies, errors = ours.recv()
-        other.join()
-        if not check(replies[-1] if count == 1 else replies):
-            raise BenchError(f"{name}: wrong reply {str(replies[-1])[:200]}")
-        expect(f"{name}: the other client's errors", errors[:3], [])
-        self._settle()
-        expect(
-            f"{name}: the terms", {raft_fact(at, "raft_term") for at in self._cluster.servers}, {self._term}
-        )
-        waits = latencies[len(latencies) * 99 // 100], latencies[-1]
-        row = [
-            name,
-            f"{ended - began:.2f}",
-            *(f"{1000 * wait:.0f}" for wait in waits),
-            str(max(self._cap.look())),
-        ]
-        say("  ".join(row))
-        self.rows.append(row)
-        return ended - self._client.sent_at
-
-    def _refused(
-        self, name: str, data: bytes, text: str, count: int = 1, seconds: float = REFUSAL_SECONDS_MAX
-    ) -> None:
-        self._await_checkpoints()
-        took = self._row(
-            f"{name}: refused", data, lambda reply: text in str(reply if count == 1 else reply[-2:]), count
-        )
-        if took > seconds:
-            raise BenchError(f"{name}: the refusal came {took:.1f} s after the last byte")
-
-    def _settle(self) -> None:
-        for address in self._cluster.servers:
-            expect("a read", Client(address).ask("EXISTS", "absent"), 0)
-
-    def _await_checkpoints(self) -> None:
-        """Wait until all nodes have written the earlier changes, so that a row shows its own cost."""
-        goal = raft_fact(self._address, "raft_applied_index")
-        for address in self._cluster.servers:
-            Client(address).ask("RAFT", "SNAPSHOT")
-        wait_until(
-            lambda: all(
-                raft_fact(address, "raft_snapshot_index") >= goal for address in self._cluster.servers
-            ),
-            PATIENCE_SECONDS,
-            "a checkpoint of each node",
-            every=0.1,
-        )
-
-    def _fill(self, commands: Iterable[Sequence[str | bytes]]) -> None:
-        for argv in commands:
-            reply = self._client.ask(*argv)
-            if isinstance(reply, hiredis.ReplyError):
-                raise BenchError(f"{argv[0]!r}: {reply}")
-        self._settle()
-
-    def _numbers(self, start: int, stop: int) -> Iterator[range]:
-        return (range(first, min(stop, first + FILL_ITEMS)) for first in range(start, stop, FILL_ITEMS))
-
-    def compare_digests(self) -> None:
-        """Check that all nodes have the same state, and empty it."""
-        self._await_checkpoints()
-        self._row("RAFT DIGEST", pack_command("RAFT", "DIGEST"), lambda reply: isinstance(reply, list))
-        found = self._last
-        for address in self._cluster.servers:
-            expect("the digest", Client(address).ask("RAFT", "DIGEST", str(found[0])), found)
-        self._fill([["FLUSHALL"]])
-
-    def values(self) -> None:
-        """The size of a value and of an element."""
-        value = b"0123456789abcdef" * (CURRENT.value_bytes // 16)
-        self._row("SET of 128 MiB", pack_command("SET", "value", value), b"OK".__eq__)
-        self._row("GET of 128 MiB", pack_command("GET", "value"), lambda reply: reply == value)
-        self._refused(
-            "SET of 1 byte more", pack_command("SET", "value", value + b"x"), "at most 134217728 bytes"
-        )
-        # This refusal depends on the stored value, which may have to be read from disk first.
-        append = pack_command("APPEND", "value", "x")
-        self._refused("APPEND of 1 byte", append, "maximum allowed size", seconds=PATIENCE_SECONDS)
-        self._row("RPUSH of 128 MiB", pack_command("RPUSH", "list", "first", value), lambda reply: reply == 2)
-        self._row("RPOP of 128 MiB", pack_command("RPOP", "list"), lambda reply: reply == value)
-
-    def arguments(self) -> None:
-        """The arguments of a command, and the commands of a transaction."""
-        members = [b"%d" % number for number in range(ARGUMENTS_MAX - 2)]
-        self._row(
-            f"SADD with {ARGUMENTS_MAX:,} arguments",
-            pack_command("SADD", "set", *members),
-            lambda reply: reply == len(members),
-        )
-        self._refused(
-            "SADD with 1 more", pack_command("SADD", "set", "x", *members), "at most 2097152 arguments"
-        )
-        multi, incr, end, most = (
-            pack_command("MULTI"),
-            pack_command("INCR", "n"),
-            pack_command("EXEC"),
-            QUEUED_COMMANDS_MAX,
-        )
-        self._row(
-            f"MULTI of {most:,} INCRs",
-            multi + incr * most + end,
-            lambda replies: replies[-1][-1] == most,
-            most + 2,
-        )
-        self._refused(
-            "MULTI of 1 more", multi + incr * (most + 1) + end, "transaction is too large", most + 3
-        )
-        expect("the counter", self._client.ask("GET", "n"), b"%d" % most)
-
-    def elements(self) -> None:
-        """The elements that a command reads, sorts, stores and removes."""
-        count, fields = int(CURRENT.items * self._scale), int(2_000_000 * self._scale)
-        self._fill(
-            ["HSET", "hash", *(b"%d" % n for n in some for _ in "fv")] for some in self._numbers(0, fields)
-        )
-        self._row(
-            f"HGETALL of {fields:,} fields",
-            pack_command("HGETALL", "hash"),
-            lambda reply: len(reply) == 2 * fields,
-        )
-        self._fill(
-            ["RPUSH", "list", *(b"%d" % (n * 7919 % count) for n in some)] for some in self._numbers(0, count)
-        )
-        self._row(
-            f"LRANGE of {count:,}",
-            pack_command("LRANGE", "list", "0", "-1"),
-            lambda reply: len(reply) == count,
-        )
-        sort = pack_command("SORT", "list", "STORE", "sorted")
-        self._row(f"SORT STORE of {count:,}", sort, lambda reply: reply == count)
-        expect("the last element", self._client.ask("LINDEX", "sorted", "-1"), b"%d" % (count - 1))
-        if count == CURRENT.items:
-            self._fill([["RPUSH", "list", "0"]])
-            self._refused("SORT of 1 more", sort, "more than 10000000 elements")
-        self._row("LTRIM of half of them", pack_command("LTRIM", "list", str(count // 2), "-1"), b"OK".__eq__)
-
-    def keys(self) -> None:
-        """The keys that KEYS returns."""
-        done, ask = 0, pack_command("KEYS", "k*")
-        for count in int(CURRENT.items * self._scale) // 2, int(CURRENT.items * self._scale):
-            self._fill(
-                ["MSET", *(word for n in some for word in (b"k%08d" % n, b"v"))]
-                for some in self._numbers(done, count)
-            )
-            done = count
-            self._row(f"KEYS of {count:,}", ask, lambda reply: len(reply) == done)  # noqa: B023
-        self._fill([["SET", "k", "v"]])
-        self._row("KEYS of 1 more", ask, lambda reply: len(reply) == done + 1)
-
-    def cursors(self) -> None:
-        """The unfinished scans that a node remembers. Past the limit the oldest scan repeats keys."""
-        self._fill(
-            ["MSET", *(word for n in some for word in (b"key%06d" % n, b"v"))]
-            for some in self._numbers(0, 3 * CURSORS_MAX)
-        )
-        first, second = self._client.ask("SCAN", "0", "COUNT", "1")[0], self._client.ask("SCAN", "0")[0]
-        cursor = self._client.ask("SCAN", "0", "COUNT", "20")[0]
-        for left in range(CURSORS_MAX - 2, 0, -8):  # each round leaves up to 8 more scans unfinished
-            counts = range(1, min(left, 8) + 2)
-            scans = b"".join(pack_command("SCAN", cursor, "COUNT", str(count)) for count in counts)
-            cursor = self._client.send(scans, len(counts))[-1][0]
-        self._row(
-            f"SCAN, the oldest of {CURSORS_MAX:,}",
-            pack_command("SCAN", second, "COUNT", "1"),
-            lambda reply: reply[1] == [b"key000010"],
-        )
-        self._row(
-            "SCAN, one older: starts over",
-            pack_command("SCAN", first, "COUNT", "1"),
-            lambda reply: reply[1] == [b"key000000"],
-        )
-
-    def scripts(self) -> None:
-        """The work of a script, the number of scripts, and scans inside one."""
-        self._refused(
-            "an endless script", pack_command("EVAL", "while true do end", "0"), "steps", seconds=30
-        )
-        text = b"[%b]" % b",".join([b'{"id":%d,"name":"%b"}' % (n, b"x" * 80) for n in range(200_000)])
-        round_trip = pack_command("EVAL", "return #cjson.encode(cjson.decode(ARGV[1]))", "0", text)
-        self._row("cjson of 20 MB", round_trip, lambda reply: reply == len(text))
-        began = time.monotonic()
-        self._fill([["EVAL", SPIN, "0", "1000000"]])
-        rounds = int(1_000_000 * 10 * self._scale / (time.monotonic() - began))
-        self._fill([["CONFIG", "SET", "script-max-steps", "1000000000"]])
-        self._row(
-            "a script of about 10 s", pack_command("EVAL", SPIN, "0", str(rounds)), lambda reply: reply == 2
-        )
-        many = b"".join(pack_command("EVAL", f"return {n}", "0") for n in range(2 * SCRIPTS_MAX))
-        self._row(
-            f"{2 * SCRIPTS_MAX:,} different scripts",
-            many,
-            list(range(2 * SCRIPTS_MAX)).__eq__,
-            2 * SCRIPTS_MAX,
-        )
-        self._fill(
-            ["MSET", *(word for n in some for word in (b"k%d" % n, b"v"))]
-            for some in self._numbers(0, 100_000)
-        )
-        scan = pack_command("EVAL", "return #redis.call('SCAN', 0, 'MATCH', 'k*')[2]", "0")
-        self._row("SCAN of 100,000 keys in a script", scan, lambda reply: reply == 100_000)
+def multi(commands: Iterable[bytes]) -> bytes:
+    """Return a transaction of encoded commands."""
+    return b"".join([pack_command("MULTI"), *commands, pack_command("EXEC")])
 
 
-PARTS = ("values", "arguments", "elements", "keys", "cursors", "scripts")
+def committed(replies: list[Any]) -> bool:
+    """Tell whether the replies end with that of a transaction in which no command failed."""
+    return isinstance(replies[-1], list) and not any(isinstance(one, Exception) for one in replies[-1])
 
 
-def main() -> None:
+def succeeded(replies: list[Any]) -> bool:
+    """Tell whether no reply is an error."""
+    return not any(isinstance(one, Exception) for one in replies)
+
+
+def values(rig: Rig) -> None:
+    """The size of a key, a value, an element and a message."""
+    value, key = b"v" * LONGEST, b"k" * KEY_BYTES_MAX
+    rig.write("SET of 128 MiB, under 64 KiB", pack_command("SET", key, value), is_ok)
+    rig.row("GET of 128 MiB", pack_command("GET", key), value.__eq__)
+    rig.refused("SET of 1 byte more", pack_command("SET", key, value + b"x"), f"at most {LONGEST} bytes")
+    rig.refused("APPEND of 1 byte", pack_command("APPEND", key, "x"), "maximum allowed size")
+    rig.write("RPUSH of 128 MiB", pack_command("RPUSH", "list", "first", value), lambda reply: reply == 2)
+    rig.write("RPOP of 128 MiB", pack_command("RPOP", "list"), value.__eq__)
+    rig.write("ZADD of 128 MiB", pack_command("ZADD", "zset", "1", value), lambda reply: reply == 1)
+    rig.write("PUBLISH of 128 MiB", pack_command("PUBLISH", "channel", value), lambda reply: reply == 0)
+
+
+def commands(rig: Rig) -> None:
+    """The size of a command, and the large requests that a node queues."""
+    value = b"v" * (LONGEST - 100)
+    mset = pack_command("MSET", "a", value, "b", value)
+    rig.write("MSET of 256 MiB", mset, is_ok)
+    rig.write("HSET of 256 MiB", pack_command("HSET", "hash", "a", value, "b", value), lambda got: got == 2)
+    rig.row("3 such MSETs in a pipeline", mset * 3, succeeded, 3)
+
+    def from_many() -> None:
+        with ThreadPoolExecutor() as pool:
+            replies = list(pool.map(lambda _: str(Client(rig.address).send(mset)[0]), range(4)))
+        expect("other replies", [one for one in replies if "OK" not in one and "TRYAGAIN" not in one], [])
+
+    rig.measure("4 such MSETs at once", from_many)
+    keys = [b"%065000d" % number for number in range(500)]
+    rig.row("BLPOP of 31 MiB", pack_command("BLPOP", *keys, "0.1"), lambda reply: reply is None)
+
+
+def arguments(rig: Rig) -> None:
+    """The arguments of a command."""
+    words = [element(number) for number in range(ARGUMENTS_MAX - 2)]
+    name = f"{ARGUMENTS_MAX:,} arguments"
+    rig.write(f"SADD with {name}", pack_command("SADD", "set", *words), lambda reply: reply == len(words))
+    rig.refused("SADD with 1 more", pack_command("SADD", "set", "x", *words), f"at most {ARGUMENTS_MAX} arg")
+    rig.write(f"MSET with {name}", pack_command("MSET", *words), is_ok)
+
+
+def transactions(rig: Rig) -> None:
+    """The commands of a transaction, its watched keys, and the memory of its changes."""
+    most = QUEUED_COMMANDS_MAX
+    watch = pack_command("WATCH", *[b"w%0126d" % number for number in range(WATCHED_KEYS_MAX)])
+    sets = multi(pack_command("SET", b"%d" % number, element(number)) for number in range(most))
+    rig.write(f"WATCH of 8 MiB, {most:,} SETs", watch + sets, committed, most + 3)
+    more = multi([pack_command("INCR", "n")] * (most + 1))
+    rig.refused("MULTI of 1 more", more, "transaction is too large", most + 3)
+
+
+def changes(rig: Rig) -> None:
+    """The memory of the keys that a transaction creates."""
+    hsets = [pack_command("HSET", b"%d" % number, "f", "v") for number in range(QUEUED_COMMANDS_MAX)]
+    rig.refused(f"MULTI of {len(hsets):,} new hashes", multi(hsets), TOO_MUCH, len(hsets) + 2)
+    rig.write("MULTI of 400,000 new hashes", multi(hsets[:400_000]), committed, 400_002)
+
+
+def pages(rig: Rig) -> None:
+    """The memory of the pages that a command changes, all over a large collection."""
+    count = 1_000_000
+    rig.fill(["SADD", "set", *(b"%0800d" % number for number in some)] for some in batches(count))
+    members = [b"%0800d" % number for number in range(0, count, 5)]
+    rig.refused("SREM on all pages of 800 MB", pack_command("SREM", "set", *members), TOO_MUCH)
+    some = members[: len(members) * 6 // 10]
+    rig.write("SREM on 60 % of them", pack_command("SREM", "set", *some), lambda reply: reply == len(some))
+
+
+def writes(rig: Rig) -> None:
+    """The bytes that a transaction writes, and short commands that write much, one after the other."""
+    eight = [pack_command("SETRANGE", b"%d" % key, str(LONGEST - 1), "x") for key in range(8)]
+    rig.refused("MULTI of 8 strings of 128 MiB", multi(eight), TOO_MUCH, 10)
+    rig.row("the same without MULTI", b"".join(eight), succeeded, 8)
+    rest = pack_command("SETRANGE", "rest", str(CURRENT.change_bytes - 2 * LONGEST - 100), "x")
+    full = [eight[at + 2] + multi([*eight[at : at + 2], rest]) for at in (0, 3)]
+    rig.write("2 MULTIs of 320 MiB, each after an edit", b"".join(full), committed, 12)
+    copies = [pack_command("COPY", "0", b"copy%d" % number) for number in range(8)]
+    rig.row("8 copies of 128 MiB", b"".join(copies), succeeded, 8)
+
+
+def replies(rig: Rig) -> None:
+    """The size of a reply that is built in memory, and of the replies to a pipeline."""
+    keys, value = [b"%d" % number for number in range(CURRENT.reply_bytes // MIB)], b"v" * (MIB - 100)
+    rig.fill(["SET", key, value] for key in keys)
+    mget = pack_command("MGET", *keys)
+    rig.row("MGET of 320 MiB", mget, lambda reply: reply == [value] * len(keys))
+    rig.refused("MGET of 1 MiB more", pack_command("MGET", "0", *keys), "reply would exceed")
+    rig.row("4 such MGETs in a pipeline", mget * 4, lambda got: isinstance(got[0], list), 4)
+    appends = [pack_command("APPEND", key, "x") for key in keys]
+    rig.write("MULTI that returns and writes 320 MiB", multi([mget, *appends]), committed, len(keys) + 3)
+
+
+def lists(rig: Rig) -> None:
+    """The elements of a list that a command sorts, stores, dumps and pops."""
+    count = CURRENT.items
+    rig.fill(["RPUSH", "list", *map(element, some)] for some in batches(count))
+    rig.row(f"LRANGE of {count:,}", pack_command("LRANGE", "list", "0", "-1"), lambda got: len(got) == count)
+    sort = pack_command("SORT", "list", "ALPHA", "STORE", "sorted")
+    rig.write(f"SORT STORE of {count:,}", sort, lambda reply: reply == count)
+    rig.row("DUMP of them", pack_command("DUMP", "sorted"), lambda reply: isinstance(reply, bytes))
+    rig.write("LPOP of them", pack_command("LPOP", "sorted", str(count)), lambda reply: len(reply) == count)
+    rig.fill([["RPUSH", "list", "0"]])
+    rig.refused("SORT of 1 more", sort, f"more than {count} elements")
+
+
+def sets(rig: Rig) -> None:
+    """The members of a set that a command stores."""
+    count = CURRENT.items
+    rig.fill(["SADD", "set", *(b"%0*d" % (ELEMENT_BYTES, n) for n in some)] for some in batches(count))
+    rig.write(f"SUNIONSTORE of {count:,}", pack_command("SUNIONSTORE", "to", "set"), lambda got: got == count)
+    rig.refused("ZUNIONSTORE of them", pack_command("ZUNIONSTORE", "to", "1", "set"), TOO_MUCH)
+
+
+def zsets(rig: Rig) -> None:
+    """The members of a sorted set that a command stores. They count twice, so these are shorter."""
+    count = CURRENT.items
+    rig.fill(["SADD", "set", *(b"%043d" % number for number in some)] for some in batches(count))
+    store = pack_command("ZUNIONSTORE", "to", "1", "set")
+    rig.write(f"ZUNIONSTORE of {count:,}", store, lambda reply: reply == count)
+
+
+def comparisons(rig: Rig) -> None:
+    """The elements that LPOS compares, and those that SINTER looks up."""
+    count = CURRENT.compared_items
+    push = pack_command("EVAL", "redis.call('RPUSH', 'list', unpack(ARGV))", "0", *["x"] * 5_000)
+    rig.row(f"RPUSH of {count:,}", push * (count // 5_000), succeeded, count // 5_000)
+    rig.row("LPOS among them", pack_command("LPOS", "list", "y"), lambda reply: reply is None)
+    keys = [b"%d" % number for number in range(CURRENT.lookups // 100_000)]
+    rig.fill(["SADD", "0", *(b"%d" % number for number in some)] for some in batches(100_000))
+    rig.fill(["SADD", key, "x"] for key in keys[1:])
+    diff = pack_command("SDIFFSTORE", "to", *keys)
+    rig.write(f"SDIFFSTORE with {CURRENT.lookups:,} lookups", diff, lambda reply: reply == 100_000)
+
+
+def keys(rig: Rig) -> None:
+    """The keys that KEYS returns."""
+    count, ask = CURRENT.items, pack_command("KEYS", "0*")
+    rig.fill(
+        ["MSET", *(word for n in some for word in (b"%0*d" % (ELEMENT_BYTES, n), b"v"))]
+        for some in batches(count)
+    )
+    rig.row(f"KEYS of {count:,}", ask, lambda reply: len(reply) == count)
+    rig.write("the same in a write", multi([pack_command("SET", "k", "v"), ask]), committed, 4)
+
+
+def cursors(rig: Rig) -> None:
+    """The unfinished scans that a node remembers. Past the limit the oldest scan repeats keys."""
+    rig.fill(
+        ["MSET", *(word for n in some for word in (b"key%06d" % n, b"v"))]
+        for some in batches(3 * CURSORS_MAX)
+    )
+    first, second = rig.client.ask("SCAN", "0", "COUNT", "1")[0], rig.client.ask("SCAN", "0")[0]
+    cursor = rig.client.ask("SCAN", "0", "COUNT", "20")[0]
+    for left in range(CURSORS_MAX - 2, 0, -8):  # each round leaves up to 8 more scans unfinished
+        counts = range(1, min(left, 8) + 2)
+        scans = b"".join(pack_command("SCAN", cursor, "COUNT", str(count)) for count in counts)
+        cursor = rig.client.send(scans, len(counts))[-1][0]
+    rig.row(
+        f"SCAN, the oldest of {CURSORS_MAX:,}",
+        pack_command("SCAN", second, "COUNT", "1"),
+        lambda reply: reply[1] == [b"key000010"],
+    )
+    rig.row(
+        "SCAN, one older: starts over",
+        pack_command("SCAN", first, "COUNT", "1"),
+        lambda reply: reply[1] == [b"key000000"],
+    )
+
+
+def json(rig: Rig) -> None:
+    """The bytes and the values of a JSON document, and the matches of a path."""
+    wide = '"\N{EVERGREEN TREE}'.encode() + b"x" * (CURRENT.document_bytes - 16) + b'"'  # 4 bytes a character
+    rig.write("JSON.SET of 64 MiB", pack_command("JSON.SET", "text", "$", b"[%b]" % wide), is_ok)
+    rig.write("the same at a path", pack_command("JSON.SET", "text", "$[0]", wide), is_ok)
+    rig.refused("JSON.STRAPPEND", pack_command("JSON.STRAPPEND", "text", "$[0]", b'"%020d"' % 0), "may have")
+    count = (CURRENT.document_items - 2) // 3
+    objects = b"[%b]" % b",".join([b'{"%032d":"%032d"}' % (number, number) for number in range(count)])
+    name = f"JSON.SET of {CURRENT.document_items:,} items"
+    rig.write(name, pack_command("JSON.SET", "many", "$", b"[%b]" % objects), is_ok)
+    rig.write("the same at a path", pack_command("JSON.SET", "many", "$[0]", objects), is_ok)
+    rig.refused("JSON.ARRAPPEND", pack_command("JSON.ARRAPPEND", "many", "$", "[1,2,3]"), "member names")
+    rig.write("JSON.DEL of all matches", pack_command("JSON.DEL", "many", "$..*"), lambda reply: reply == 1)
+    nested = b"[%b]" % b",".join([b"[" * 127 + b"]" * 127] * (CURRENT.document_items // 129))
+    four = [word for number in range(4) for word in (b"deep%d" % number, b"$", nested)]
+    rig.write("JSON.MSET of 4, 128 levels deep", pack_command("JSON.MSET", *four), is_ok)
+    small = [word for number in range(ARGUMENTS_MAX // 3) for word in (b"%d" % number, b"$", b"1")]
+    rig.write(f"JSON.MSET of {len(small) // 3:,} keys", pack_command("JSON.MSET", *small), is_ok)
+
+
+def search(rig: Rig) -> None:
+    """The words and tags of a document, the indexes that cover it, and the size of a query."""
+    text = b" ".join([b"w%014d" % number for number in range(UNICODE_WORDS_MAX - 8)])
+    tags = b",".join([b"t%08d" % number for number in range(TERMS_MAX - 8)])
+    create = "FT.CREATE {} PREFIX 1 {} SCHEMA text TEXT NOSTEM tags TAG"
+    rig.fill(create.format(f"index{number}", "doc").split() for number in range(32))
+    hset = pack_command("HSET", "doc", "text", text, "tags", tags)
+    rig.write("a document of 524,288 words in 32 indexes", hset, lambda reply: reply == 2)
+    query = b"|".join([b"w%014d" % number for number in range(65_536)])
+    found = pack_command("FT.SEARCH", "index0", query, "NOCONTENT")
+    rig.row("a query of 65,536 words", found, lambda reply: reply == [1, b"doc"])
+
+
+def scripts(rig: Rig) -> None:
+    """The steps, memory, strings and source of a script, and the number of scripts."""
+    rig.refused("an endless script", pack_command("EVAL", "while true do end", "0"), "steps")
+    tables = "local t = {} for i = 1, 1e9 do t[i] = {} end"
+    rig.refused("endless tables", pack_command("EVAL", tables, "0"), "memory")
+    strings = "local t = {} for i = 1, 99 do t[i] = string.rep('x', 2^28 - 9) .. i end"
+    rig.refused("strings of 256 MiB", pack_command("EVAL", strings, "0"), "memory")
+    store = "for i = 1, 319 do redis.call('SET', i, string.rep('x', 2^20) .. i) end return 1"
+    rig.write("a script that writes 319 MiB", pack_command("EVAL", store, "0"), lambda reply: reply == 1)
+    functions = b"".join([b"do local function f(a) return a + %08d end end " % n for n in range(19_000)])
+    rig.row("a source of 1 MiB", pack_command("EVAL", functions, "0"), lambda got: "Error" not in str(got))
+    count = 2 * SCRIPTS_MAX
+    many = b"".join(pack_command("EVAL", f"return {n} --{'x' * 8_000}", "0") for n in range(count))
+    rig.write(f"{count:,} scripts of 8 KB", many, list(range(count)).__eq__, count)
+
+
+def sessions(rig: Rig) -> None:
+    """The number of sessions, and the replies that they keep."""
+    opens = b"".join(pack_command("SESSION", "OPEN", b"%d" % n, "3600000") for n in range(SESSIONS_MAX))
+    ids: list[bytes] = []
+    rig.measure(f"{SESSIONS_MAX:,} sessions", lambda: ids.extend(rig.client.send(opens, SESSIONS_MAX)))
+
+    def keep(number: int) -> Any:
+        rig.fill([["SET", "value", bytes([number]) * LONGEST]])
+        return rig.client.ask("ONCE", ids[number], "1", "1", "GETDEL", "value")
+
+    def fill_up() -> None:
+        kept = next(number for number in range(9) if isinstance(keep(number), Exception))
+        expect("the replies that were kept", kept, 4)
+
+    rig.measure("replies of 128 MiB until refused", fill_up, restarts=True)
+
+
+def clients(rig: Rig) -> None:
+    """Users, subscriptions, and the strings of LCS."""
+    users = b"".join(pack_command("ACL", "SETUSER", b"u%d" % n, "on", "~*") for n in range(USERS_MAX))
+    rig.write(f"{USERS_MAX:,} users", users, succeeded, USERS_MAX)
+    rig.refused("a password of 1,025 bytes", pack_command("ACL", "SETUSER", "u0", ">" + "x" * 1025), "1024")
+    rig.fill([["MSET", "a", b"ab" * 8_192, "b", b"ba" * 8_192]])
+    rig.row("LCS of 16 KiB", pack_command("LCS", "a", "b"), lambda reply: len(reply) == 16_383)
+
+    def subscribe() -> None:
+        subscribers = [Client(rig.address) for _ in range(4)]
+        for at, one in enumerate(subscribers):
+            for some in batches(100_000):
+                names = [b"%d:%d" % (at, number) for number in some]
+                expect("success", succeeded(one.send(pack_command("SUBSCRIBE", *names), len(names))), True)
+
+    rig.measure("128 MiB of subscriptions", subscribe)
+
+
+GROUPS: dict[str, Callable[[Rig], None]] = {
+    group.__name__: group
+    for group in (
+        *(values, commands, arguments, transactions, changes, pages, writes, replies),
+        *(lists, sets, zsets, comparisons, keys, cursors, json, search, scripts, sessions, clients),
+    )
+}
+
+
+def survives(name: str, options: argparse.Namespace, rows: list[list[str]]) -> bool:
+    """Run one group on new nodes, and add its rows."""
+    began = time.monotonic()
+    settings = {"memory-bytes": options.cap_mib * MIB, "request-timeout-ms": 1000 * PATIENCE_SECONDS}
+    with LocalCluster(options.nodes, settings=settings) as cluster:
+        cap = Cap(cluster, options.cap_mib)
+        try:
+            rig = Rig(cluster, cap, rows, not options.no_replay)
+            GROUPS[name](rig)
+            rig.restart(name)
+            if options.new_node:
+                rig.add_node(name)
+        except (BenchError, BalsaError, OSError, TimedOut) as error:
+            rows.append([f"{name}: FAILED", "", "", str(max(cap.look()))])
+            say(f"{name} has failed at a peak of {rows[-1][-1]} MiB: {error}")
+            return False
+        finally:
+            cap.close()
+    say(f"{name} took {time.monotonic() - began:.0f} s")
+    return True
+
+
+def main() -> int:
     """Run the benchmark."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
-    parser.add_argument("--cap-mib", type=int, default=3072, help="memory of a node (default 3,072)")
-    parser.add_argument("--scale", type=float, default=1, help="share of the elements and keys (default 1)")
-    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="which parts (default all)")
+    parser.add_argument("--cap-mib", type=int, default=2048, help="memory of a node (default 2,048)")
+    parser.add_argument("--nodes", type=int, default=1, help="size of the cluster (default 1)")
+    parser.add_argument(
+        "--only", nargs="+", choices=GROUPS, default=GROUPS, help="which groups (default all)"
+    )
+    parser.add_argument("--no-replay", action="store_true", help="restart only at the end of a group")
+    parser.add_argument("--new-node", action="store_true", help="end each group with a new member")
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as name:
-        for line in Machine.inspect(Path(name)).lines():
-            print(line)
-        with LocalCluster(3, directory=name) as cluster:
-            rows = Rows(cluster, options.cap_mib, options.scale)
-            for part in options.only:
-                getattr(rows, part)()
-                rows.compare_digests()
-    print_rows("command", ["seconds", "others' p99, ms", "longest, ms", "peak MiB"], rows.rows)
+    for line in Machine.inspect(Path(tempfile.gettempdir())).lines():
+        print(line)
+    rows: list[list[str]] = []
+    results = [survives(name, options, rows) for name in options.only]
+    print_rows("command", ["seconds", "others' longest wait, ms", "peak MiB"], rows)
+    return 0 if all(results) else 1
 
 
 if __name__ == "__main__":

@@ -145,6 +145,17 @@ def test_a_full_queue_of_checkpoints_stops_applying_and_goes_on_later():
     assert rig.node.commit_index == rig.machine.applied_index
 
 
+def test_applying_waits_while_unwritten_checkpoints_hold_too_much_memory():
+    rig = Rig(1, (1,), checkpoint_keys_max=1, checkpoints_max=4, unwritten_bytes_max=300)
+    rig.lead()
+    requests = rig.submit("a", "b", "c", "d")
+    assert [request.replies for request in requests] == [[1], [1], None, None]
+    assert rig.replica.waits_for_checkpoints
+    while rig.write(count=1):
+        rig.turn()
+    assert [request.replies for request in requests] == [[1]] * 4
+
+
 def test_a_read_still_sees_what_waits_in_checkpoints():
     rig = Rig(1, (1,), checkpoint_keys_max=1, checkpoints_max=4)
     rig.lead()

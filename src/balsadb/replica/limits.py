@@ -86,6 +86,9 @@ class ReplicaOptions(msgspec.Struct, frozen=True):
     """Changed bytes that trigger a checkpoint."""
     checkpoints_max: int = 2
     """Limit on checkpoints waiting to be written. When another is due, applying waits for the disk."""
+    unwritten_bytes_max: int = 256 * 1024 * 1024
+    """Applying also waits while those checkpoints hold more memory than this, so that the changes of several
+    large commands are never in memory together."""
     release_bytes: int = 32 * 1024 * 1024
     """Log bytes that trigger a checkpoint however few keys changed, so that the log can be compacted."""
     prefetch_keys_max: int = 4_096

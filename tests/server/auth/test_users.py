@@ -400,3 +400,12 @@ def test_a_backup_is_for_users_who_may_read_everything(tmp_path, password_file, 
         assert found == status
 
     play(tmp_path, test, password_file=password_file)
+
+
+def test_a_new_password_has_at_most_1024_bytes():
+    longest, longer = (
+        make_loggable([b"ACL", b"SETUSER", b"alice", b">" + b"x" * size], at_node(Users()))
+        for size in (1_024, 1_025)
+    )
+    assert longest[0] == b"ACL.SETUSER"
+    assert longer.text.endswith(b"A password has at most 1024 bytes")

@@ -42,6 +42,7 @@ from balsadb.kv.protocol.wrappers import unwrap_once, unwrap_run_as
 from balsadb.kv.search.upkeep import BACKFILL
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.parts import ABANDON, PART
+from balsadb.kv.state.scattered_changes import FEW_ELEMENTS, change_elements
 
 _Runner: TypeAlias = tuple[Handler, int, int]
 """A handler with the minimum and maximum length of its argument vector."""
@@ -51,10 +52,18 @@ _STATUS: Final = Status  # module-level aliases: mypyc looks up an imported name
 _NEWEST_COMMAND: Final = NEWEST_COMMAND
 _NOT_ONCE: Final = NOT_ONCE
 _SCRIPTING: Final = b"scripting"
+_KEYED: Final = b"hash", b"set", b"sorted-set", b"geo", b"stream"
 ANY_COUNT: Final = 2**61
 """The maximum argument count of a variadic command; small enough for mypyc to compare it unboxed."""
 HEADERS: Final = {EXEC: 2, ONCE_EXEC: 5}
 """The number of arguments in each kind of transaction header, not counting the watched keys."""
+
+
+def _changes_elements(command: Command | None) -> bool:
+    """Tell whether a command's arguments may name elements to change in the collection of its first key."""
+    return (
+        command is not None and command.kind is Kind.WRITE and command.group in _KEYED and not command.waits
+    )
 
 
 def _runners(*kinds: Kind, unlogged: bool) -> dict[bytes, _Runner]:
@@ -65,7 +74,8 @@ def _runners(*kinds: Kind, unlogged: bool) -> dict[bytes, _Runner]:
     found: dict[bytes, _Runner] = {}
     for command in COMMANDS.values():
         if command.kind in kinds and command.handler is not None and (unlogged or not command.unlogged):
-            most = command.arity if command.arity > 0 else ANY_COUNT
+            many = FEW_ELEMENTS if _changes_elements(command) else ANY_COUNT  # `call` runs longer ones
+            most = command.arity if command.arity > 0 else many
             runner = (command.handler, abs(command.arity), most)
             found[command.name] = found[command.name.lower()] = runner
     return found
@@ -127,6 +137,8 @@ LOGGED[CONFIG_SET] = eviction.configure_and_measure, 3, ANY_COUNT
 def call(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
     """Run a handler, and return its error reply if it raises CommandFailed."""
     try:
+        if len(argv) > FEW_ELEMENTS and _changes_elements(lookup(argv[0])):
+            return change_elements(space, argv[1], len(argv), lambda inner: handler(inner, argv))
         return handler(space, argv)
     except CommandFailed as refused:
         return refused.refusal

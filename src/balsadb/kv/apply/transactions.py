@@ -27,6 +27,7 @@ from balsadb.kv.protocol.reply import Blocked, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.removals import is_unchanged
 from balsadb.kv.state.session_record import checksum_of
+from balsadb.kv.store.overlay import exceeded_bytes
 
 
 def count_commands(header: list[bytes], available: int) -> int | None:
@@ -98,7 +99,7 @@ def _run_queued(
             return reply
         if reply is OVER_BUDGET:
             space.spent = space.spent_max + 1  # the discarded transaction still uses up the write budget
-            return transaction_too_large(space.limits.change_bytes)
+            return transaction_too_large(exceeded_bytes(inner.records, inner.limits))
         size += charged_size(space, reply)
         if size > space.limits.reply_bytes:
             space.spent += inner.spent

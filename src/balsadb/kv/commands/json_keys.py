@@ -62,7 +62,11 @@ def write_text(space: Keyspace, key: bytes, text: bytes, deadline_ms: int) -> No
 
 def save(space: Keyspace, documents: dict[bytes, Document], command: bytes) -> None:
     """Store the changed documents, all or none. They keep their TTLs."""
-    texts = {key: one.encoded() for key, one in documents.items() if one.is_changed}
+    save_texts(space, {key: one.encoded() for key, one in documents.items() if one.is_changed}, command)
+
+
+def save_texts(space: Keyspace, texts: dict[bytes, bytes], command: bytes) -> None:
+    """Like `save`, for documents that are encoded."""
     for key in texts:
         space.check_room(key, 0)
     space.spend(sum([len(key) + len(text) for key, text in texts.items()]))

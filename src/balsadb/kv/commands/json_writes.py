@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from balsadb.kv.commands.json_keys import existing, json_family, load, no_match, optional_path, save
+from balsadb.kv.commands.json_keys import (
+    existing,
+    json_family,
+    load,
+    no_match,
+    optional_path,
+    save,
+    save_texts,
+)
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.documents.document import Document
 from balsadb.kv.documents.paths import Path, parse_path
@@ -77,22 +85,33 @@ def mset(space: Keyspace, argv: list[bytes]) -> Reply:
     """Set several paths of several keys, all or none."""
     if len(argv) % 3 != 1:
         return wrong_arity(argv[0])
-    documents: dict[bytes, Document] = {}
-    size, steps_min = 0, STEPS_MIN * 3 // len(argv)
+    texts: dict[bytes, bytes | ErrorReply] = {}
+    size, held, steps_min = 0, 0, STEPS_MIN * 3 // len(argv)
     for key, word, text in zip(argv[1::3], argv[2::3], argv[3::3], strict=True):
         space.look(1 + len(word) // 8)
         path = parse_path(word)
-        if key not in documents:
+        if key not in texts:
             document = _load_for(space, key, path, bool(path.segments), steps_min)[0]
         else:  # decoded again, because the matches of an earlier path share one value
-            document = Document(space, documents[key].encoded(), steps_min)
+            document = Document(space, _text(texts[key]), steps_min)
         size += len(document.text)
-        space.check_room(key, size)
+        space.check_room(key, max(size, held))
         if not _set(document, _targets(document, path, True, True), text):
             return no_match(path)
-        documents[key] = document
-    save(space, documents, argv[0])
+        try:
+            texts[key] = encoded = document.encoded()  # at once, so that only one document is decoded
+        except CommandFailed as failed:
+            texts[key] = failed.refusal  # the errors of later paths come first
+        else:
+            held += len(encoded) if space.features.bounded_memory else 0
+    save_texts(space, {key: _text(text) for key, text in texts.items()}, argv[0])
     return OK
+
+
+def _text(encoded: bytes | ErrorReply) -> bytes:
+    if isinstance(encoded, ErrorReply):
+        raise CommandFailed(encoded)
+    return encoded
 
 
 def _merged(document: Document, target: Any, patch: Any) -> Any:

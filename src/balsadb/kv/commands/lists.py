@@ -14,6 +14,7 @@ from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, NOT_A_READ, SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.scattered_changes import change_elements
 from balsadb.kv.state.shallow_reads import count_items
 from balsadb.kv.store.pages import LIST
 from balsadb.kv.types.btree import Tree, looks_at, show_values
@@ -506,13 +507,17 @@ def lrem(space: Keyspace, argv: list[bytes]) -> Reply:
     space.check_removal(removed, b"LREM", b"a count")
     if places:
         space.spend(len(argv[1]))
-        collection = space.own(argv[1], LIST)
         if count < 0:
             places.reverse()
-        _remove_places(Tree(space, collection), places)
-        space.notify(events.LIST, b"lrem", argv[1])
-        space.settle(argv[1], collection)
+        change_elements(space, argv[1], removed, lambda inner: _remove_from(inner, argv[1], places))
     return removed
+
+
+def _remove_from(space: Keyspace, key: bytes, places: list[int]) -> None:
+    collection = space.own(key, LIST)
+    _remove_places(Tree(space, collection), places)
+    space.notify(events.LIST, b"lrem", key)
+    space.settle(key, collection)
 
 
 def _remove_places(tree: Tree, places: list[int]) -> None:

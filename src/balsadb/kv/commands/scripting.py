@@ -44,7 +44,7 @@ from balsadb.kv.protocol.reply import (
 )
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scripts import Scripts
-from balsadb.kv.store.overlay import COLLECTION_BYTES, STRING_BYTES, OverlayStore
+from balsadb.kv.store.overlay import COLLECTION_BYTES, STRING_BYTES, OverlayStore, exceeded_bytes
 from balsadb.kv.store.work_meter import COMMAND_UNITS
 from balsadb.lua.execution import Program, ScriptError
 from balsadb.lua.memory.garbage import COLLECTOR
@@ -334,7 +334,7 @@ def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[b
         return ErrorReply(error.text)
     except _Exhausted:
         space.spent = space.spent_max + 1  # the discarded script still uses up the write budget
-        return script_too_large(space.limits.change_bytes)
+        return script_too_large(exceeded_bytes(inner.records, inner.limits))
     finally:
         space.state.scripts.count_steps(program.steps)
         used = min(steps, program.steps)

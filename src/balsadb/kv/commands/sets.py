@@ -17,6 +17,7 @@ from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply, Reply, SetReply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.scattered_changes import change_elements
 from balsadb.kv.state.shallow_reads import count_items
 from balsadb.kv.store.pages import SET
 from balsadb.kv.types.btree import ABSENT, Tree, keys_of, looks_at, show_keys
@@ -154,13 +155,17 @@ def spop(space: Keyspace, argv: list[bytes]) -> Reply:
     members: list[bytes] = convert(space.meter, draw(space, tree.at, len(tree), count), keys_of)
     if members:
         space.spend(len(argv[1]) + total_length(space.meter, members))
-        collection = space.own(argv[1], SET)
-        tree = Tree(space, collection)
-        for member in members:
-            tree.pop(member)
-        space.notify(events.SET, b"spop", argv[1])
-        space.settle(argv[1], collection)
+        change_elements(space, argv[1], len(members), lambda inner: _pop(inner, argv[1], members))
     return members[0] if count is None else _members(members)
+
+
+def _pop(space: Keyspace, key: bytes, members: list[bytes]) -> None:
+    collection = space.own(key, SET)
+    tree = Tree(space, collection)
+    for member in members:
+        tree.pop(member)
+    space.notify(events.SET, b"spop", key)
+    space.settle(key, collection)
 
 
 @_set.command(

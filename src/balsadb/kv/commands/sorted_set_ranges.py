@@ -15,6 +15,7 @@ from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply, Pairs, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.scattered_changes import change_elements
 from balsadb.kv.store.pages import SORTED_SET
 from balsadb.kv.types.btree import show_keys
 from balsadb.kv.types.long_lists import total_length
@@ -258,7 +259,9 @@ def _remove_range(space: Keyspace, argv: list[bytes], start: int, count: int, by
     elif rebuilds and (kept := seen.outside(start, count, by_name, _REBUILT_BYTES_MAX)):
         SortedSet(space, space.renew(key, SORTED_SET, TREES)).fill(kept)
     else:
-        own(space, key)[0].remove_range(start, count, by_name)
+        change_elements(
+            space, key, count, lambda inner: own(inner, key)[0].remove_range(start, count, by_name)
+        )
     space.notify(events.SORTED_SET, argv[0].lower(), key)
     if not left:
         space.notify(events.GENERIC, b"del", key)

@@ -13,10 +13,11 @@ from balsadb.kv.commands.needs import Items, Members, Summary
 from balsadb.kv.commands.notifications import notify_stored
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR
+from balsadb.kv.protocol.errors import OVER_BUDGET, SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply, NullArray, Pairs, Reply
 from balsadb.kv.protocol.scores import SCORE_BYTES, parse_score
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.scattered_changes import change_elements
 from balsadb.kv.state.shallow_reads import count_items
 from balsadb.kv.store.pages import SORTED_SET, Collection
 from balsadb.kv.types.btree import keys_of
@@ -25,6 +26,9 @@ from balsadb.kv.types.sorted_sets import TREES, SortedSet
 from balsadb.util.doubles import shortest
 
 _zset = Family("sorted-set")
+
+_MEMBER_BYTES: Final = 32
+"""What a new member needs of the write budget, besides its name and score."""
 
 _NX_AND_XX: Final = ErrorReply(b"ERR XX and NX options at the same time are not compatible")
 _GT_LT_NX: Final = ErrorReply(b"ERR GT, LT, and/or NX options at the same time are not compatible")
@@ -50,13 +54,20 @@ def reply_scored(space: Keyspace, found: list[Any], with_scores: bool) -> Reply:
     return Pairs(found) if with_scores else convert(space.meter, found, keys_of)
 
 
+def _spend(space: Keyspace, size: int, count: int) -> None:
+    """Charge the bytes of `count` members. Both trees hold them, so twice as much must fit the budget."""
+    if space.spent + 2 * size + _MEMBER_BYTES * count > space.spent_max and space.features.bounded_memory:
+        raise CommandFailed(OVER_BUDGET)
+    space.spend(size)
+
+
 def store(space: Keyspace, key: bytes, members: list[tuple[bytes, float]], event: bytes) -> int:
     """Store `members` as a sorted set, or delete the key if there are none; return their number.
 
     May empty `members`.
     """
     count = len(members)
-    space.spend(len(key) + total_length(space.meter, members, 0) + SCORE_BYTES * count)
+    _spend(space, len(key) + total_length(space.meter, members, 0) + SCORE_BYTES * count, count)
     existed = space.drop(key)
     if members:
         own(space, key)[0].fill(members)
@@ -71,10 +82,14 @@ def cut_out(space: Keyspace, key: bytes, start: int, count: int, event: bytes) -
     start = max(0, len(seen) + start) if start < 0 else start
     # Read the members before removing any, because the read raises if they exceed the reply limit.
     found = seen.by_rank(start, count)
-    ranking, collection = own(space, key)
-    ranking.cut_out(start, found)
-    space.notify(events.SORTED_SET, event, key)
-    space.settle(key, collection)
+
+    def change(inner: Keyspace) -> None:
+        ranking, collection = own(inner, key)
+        ranking.cut_out(start, found)
+        inner.notify(events.SORTED_SET, event, key)
+        inner.settle(key, collection)
+
+    change_elements(space, key, len(found), change)
     return found
 
 
@@ -110,7 +125,7 @@ def _take_pairs(words: list[bytes]) -> list[tuple[float, bytes]]:
 def _set_scores(space: Keyspace, argv: list[bytes], pairs: list[tuple[float, bytes]]) -> int:
     """Run a ZADD that has no options."""
     new = space.collection(argv[1], SORTED_SET) is None  # raises WRONGTYPE before the write budget is charged
-    space.spend(total_length(space.meter, argv))
+    _spend(space, total_length(space.meter, argv), len(argv) // 2)
     ranking, _ = own(space, argv[1])
     added, changed = 0, False
     for score, member in pairs:
@@ -143,7 +158,7 @@ def _add(space: Keyspace, argv: list[bytes], at: int, options: set[bytes]) -> Re
         score = 0.0 if former is None else former.score(pairs[0][1]) or 0.0
         if math.isnan(score + pairs[0][0]):
             return _NAN
-    space.spend(total_length(space.meter, argv))
+    _spend(space, total_length(space.meter, argv), len(argv) // 2)
     ranking, _ = own(space, argv[1])
     added = changed = 0
     reply: float | None = None

@@ -11,7 +11,7 @@ from typing import Any, Final
 from balsadb.kv.documents.paths import Path
 from balsadb.kv.documents.scratch import Scratch
 from balsadb.kv.documents.selection import STEPS_MIN, Node, Selection
-from balsadb.kv.documents.text import WINDOW_BYTES, Codec, too_long
+from balsadb.kv.documents.text import WINDOW_BYTES, Codec, too_long, too_many
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.pages import JSON, Collection, Leaf, make_leaf
@@ -61,10 +61,13 @@ class Document:
         self.is_changed = False
         self._space = space
         self._added = 0
+        self._parsed_bytes = self._parsed_items = 0
 
     @cached_property
     def root(self) -> Node:
-        """The whole document."""
+        """The whole document. Raises CommandFailed if an older release has stored one that is too large."""
+        if not self._space.is_reader:  # which the node's memory budget limits instead
+            self._check_decodable(self.text)
         self._space.count_items(len(self.text) // _LOOKED_BYTES)
         return Node(self.codec.decode(self.text, self.scratch), None, None)
 
@@ -93,6 +96,11 @@ class Document:
 
     def parse(self, text: bytes) -> Any:
         """Decode an argument. Raises CommandFailed."""
+        self._parsed_bytes += len(text)
+        if self._parsed_bytes > WINDOW_BYTES and self._space.features.bounded_memory:
+            self._check_size(self._parsed_bytes)
+            self._parsed_items += self.codec.count_items(text)
+            self._check_items(self._parsed_items)
         self._space.count_items(len(text) // _LOOKED_BYTES)
         return self.codec.parse(text)
 
@@ -132,12 +140,26 @@ class Document:
             array[:] = [item for at, item in enumerate(array) if at not in indexes]
 
     def encoded(self) -> bytes:
-        """Return the text after the changes. Raises CommandFailed if it is too long or too deep."""
+        """Return the text after the changes. Raises CommandFailed if it is too large or too deep."""
         text = self.codec.encode(self.root.value, self._check_size)
         self._check_size(len(text))
+        self._check_decodable(text)
         self.codec.check_depth(text)
         return text
 
+    def _check_decodable(self, text: bytes) -> None:
+        if self._space.features.bounded_memory:
+            self._check_size(len(text))
+            if len(text) > self._space.limits.document_items:
+                self._check_items(self.codec.count_items(text))
+
     def _check_size(self, size: int) -> None:
-        if size > (most := self._space.limits.value_bytes):
+        most = self._space.limits.value_bytes
+        if self._space.features.bounded_memory:
+            most = min(most, self._space.limits.document_bytes)
+        if size > most:
             raise CommandFailed(too_long(most))
+
+    def _check_items(self, count: int) -> None:
+        if count > (most := self._space.limits.document_items):
+            raise CommandFailed(too_many(most))

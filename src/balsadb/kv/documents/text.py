@@ -38,6 +38,8 @@ _BOMS: Final = b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"
 
 _BRACKET: Final = re.compile(rb"[][{}]")
 _OTHERS: Final = bytes(set(range(256)) - set(b"[]{}"))
+_NO_ITEMS: Final = bytes(set(range(256)) - set(b"[{,:"))
+"""All characters but those that an item follows."""
 _MARK_BYTES: Final = {b",": 40, b":": 32, b'"': 12, b"[": 128, b"{": 192}
 """About how much memory Python takes for each of these characters."""
 _UNMARKED: Final = bytes(set(range(256)) - set(b"".join(_MARK_BYTES)))
@@ -51,6 +53,11 @@ encode: Final = msgspec.json.Encoder().encode
 def too_long(most: int) -> ErrorReply:
     """Return the error for a document of more than `most` bytes."""
     return ErrorReply(b"ERR a JSON document may have %d bytes; nothing was done" % most)
+
+
+def too_many(most: int) -> ErrorReply:
+    """Return the error for a document of more than `most` values and member names."""
+    return ErrorReply(b"ERR a JSON document may have %d values and member names; nothing was done" % most)
 
 
 class Codec:
@@ -81,6 +88,10 @@ class Codec:
             if max(depths) > DEPTH_MAX:
                 raise CommandFailed(TOO_DEEP)
             depth = depths[-1]
+
+    def count_items(self, text: bytes) -> int:
+        """Return the number of values and member names in a text. An empty array or object counts twice."""
+        return 1 + sum([len(window.translate(None, _NO_ITEMS)) for _, window in self._windows(text)])
 
     def _windows(self, text: bytes) -> Iterator[tuple[int, bytes]]:
         """Yield the parts of a text with their offsets, and with zeros for the content of its strings."""

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.limits import CURRENT, LEGACY
+from balsadb.kv.protocol.limits import BEFORE_LEVEL_8, CURRENT, LEGACY
 
 PLAIN: Final = 1
 """Feature level 1: strings, transactions and sessions."""
@@ -111,7 +111,7 @@ class Features:
         self.key_sizes = level >= ROBUST
         """The size of each database, and its keys with a TTL, are counted."""
         self.large_limits = level >= ROBUST
-        """`limits.CURRENT` applies, and removals have no limit on their items."""
+        """Higher limits than `limits.LEGACY` apply, and removals have no limit on their items."""
         self.large_requests = level >= ROBUST
         """A large request enters the log in parts (rule P8)."""
         self.early_end = level >= ROBUST
@@ -215,8 +215,14 @@ class Features:
         """Revisions jump in a restore. Nodes that different releases restore must begin at the same index."""
         self.pruned_expiry_index = level >= LEVEL_8
         """Stale entries leave the expiry index before they are due (`kv.apply.pruning`)."""
+        self.full_nesting = level >= LEVEL_8
+        """What is within a query's or expression's innermost parentheses is no further level of nesting."""
+        self.bounded_memory = level >= LEVEL_8
+        """`limits.CURRENT` applies, also to JSON documents and to the pages that one command changes."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
+        if self.limits == CURRENT and not self.bounded_memory:  # scaled limits apply to older levels too
+            self.limits = BEFORE_LEVEL_8
 
 
 _BY_LEVEL: Final = [Features(level) for level in range(NEWEST + 1)]

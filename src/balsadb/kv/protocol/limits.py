@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+NO_LIMIT: Final = 1 << 60
 KEY_BYTES_MAX: Final = 64 * 1024
 """Maximum length of a key. A longer key can't be written, and reads as missing."""
 VALUE_BYTES_MAX: Final = 128 * 1024 * 1024
@@ -83,20 +84,28 @@ USERS_BYTES_MAX: Final = 256 * 1024
 
 @dataclass(frozen=True)  # compiled code would look up the fields of a msgspec Struct by name
 class Limits:
-    """The limits that depend on the feature level. The simulator scales down those of the newest level."""
+    """The limits that depend on the feature level. The simulator scales down those of the newest level.
+
+    What the defaults allow fits a node of 2 GiB, which `benchmarks/size_limits.py` checks.
+    """
 
     value_bytes: int = VALUE_BYTES_MAX
-    items: int = 10_000_000
+    items: int = 2_500_000
     """The most elements that one command may read, store or sort, and the most keys that KEYS returns."""
     compared_items: int = 100_000_000
     """The most list elements that LREM, LINSERT or LPOS may scan. It exceeds `items`, because these commands
     only compare the elements."""
     lookups: int = 100_000_000
     """The most member lookups of a command such as SINTER: the members times the number of input keys."""
-    change_bytes: int = 1024 * 1024 * 1024
+    change_bytes: int = 320 * 1024 * 1024
     """The write budget of one command, transaction or script. Below level 4, a whole log entry shares it."""
-    reply_bytes: int = 1024 * 1024 * 1024
+    buffered_bytes: int = 640 * 1024 * 1024
+    """Limit on the memory of the keys and pages that a transaction or script changes (`kv.store.overlay`)."""
+    reply_bytes: int = 320 * 1024 * 1024
     """Maximum size of the values in a reply that is built in memory."""
+    document_bytes: int = 64 * 1024 * 1024
+    document_items: int = 2_500_000
+    """The most text, and the most values and member names, of a JSON document that a write decodes."""
     scripts_bytes: int = 8 * 1024 * 1024
     """Maximum total size of the cached scripts. Every checkpoint writes them all."""
     libraries_bytes: int = 4 * 1024 * 1024
@@ -125,12 +134,20 @@ class Limits:
 
 
 CURRENT: Final = Limits()
+BEFORE_LEVEL_8: Final = Limits(
+    items=10_000_000,
+    change_bytes=1024 * 1024 * 1024,
+    buffered_bytes=NO_LIMIT,
+    reply_bytes=1024 * 1024 * 1024,
+)
+"""The limits at feature levels 4 to 7."""
 LEGACY: Final = Limits(
     value_bytes=8 * 1024 * 1024,
     items=131_072,
     compared_items=1_048_576,
     lookups=524_288,
     change_bytes=64 * 1024 * 1024,
+    buffered_bytes=NO_LIMIT,
     reply_bytes=64 * 1024 * 1024,
     scripts_bytes=1024 * 1024,
     libraries_bytes=512 * 1024,

@@ -50,6 +50,7 @@ class Expansion:
         self._fold = index.tokenizer.folded
         self.fields: list[int] = []
         """The TEXT fields of the next word."""
+        self._words = 0
         self._listed = 0
         """How many terms and prefixes the conditions have."""
         self._stems: StemTable | None = None
@@ -70,11 +71,13 @@ class Expansion:
 
     def containing(self, part: bytes, at_end: bool) -> Word:
         """Return the condition for the words that have a part, anywhere or at their end."""
+        self._count_word()
         part = self._fold(part) + WORD_END * at_end
         return self._word([], self._having([part]), [b""], lambda term: part in self._folded(term))
 
     def stemmed(self, word: bytes, language: bytes) -> Word:
         """Return the condition for a word, and for those with its stem in a language unless NOSTEM."""
+        self._count_word()
         schema = self._index.schema
         exact = self._fold(word) + WORD_END
         stems = stemmer(language, self._index.tokenizer)(word)
@@ -106,6 +109,7 @@ class Expansion:
 
     def similar(self, word: bytes, distance: int) -> Word:
         """Return the condition for the words within a Levenshtein distance."""
+        self._count_word()
         pieces, is_similar = self._similarity(self._fold(word), distance)
 
         def passes(term: bytes) -> bool:
@@ -133,6 +137,7 @@ class Expansion:
         return pieces, is_similar
 
     def _beginning(self, prefix: bytes) -> Word:
+        self._count_word()
         ranges = self._ranges(prefix)
         letters = prefix.removesuffix(WORD_END)
         if self._index.tokenizer is ASCII or not letters or paired_characters(letters):  # no accents
@@ -275,12 +280,15 @@ class Expansion:
         starts = [words_in(field) + first[:at] for field in self.fields for at in range(len(first))]
         return [*self._ranges(first), *[(start + b"\x80", end_of(start)) for start in starts]]
 
+    def _count_word(self) -> None:
+        self._words += len(self.fields)
+        if self._words > WORDS_MAX:
+            raise search_error(b"ERR a query may have %d words, counted for each of their fields" % WORDS_MAX)
+
     def _ranges(self, prefix: bytes) -> list[Range]:
         """Return the range of the terms with a prefix in each field."""
         self._meter.add(len(self.fields))
         self._listed += len(self.fields)
-        if self._listed > LISTED_MAX + WORDS_MAX:
-            raise search_error(b"ERR a query may have %d words, counted for each of their fields" % WORDS_MAX)
         return [_range(words_in(field) + prefix) for field in self.fields]
 
 

@@ -75,7 +75,7 @@ class _Parser:
     """Its methods return None for bare stop words, which are dropped."""
 
     def __init__(self, text: bytes, space: Keyspace, index: Index, options: QueryOptions) -> None:
-        self._scanner = Scanner(text, options.parameters, space.meter)
+        self._scanner = Scanner(text, options.parameters, space.meter, space.features)
         self._space = space
         self._index = index
         self._schema = index.schema
@@ -136,7 +136,7 @@ class _Parser:
                 field = self._schema.fields[field_number(self._schema, name)]
                 if NO_INDEX in field.flags and field.type != TEXT:  # its terms are only for sorting
                     condition = NOTHING
-            elif scanner.take(b"("):
+            elif scanner.take_parenthesis():
                 condition = self._union()
                 scanner.expect(b")")
             elif scanner.take(b"-"):
@@ -150,7 +150,7 @@ class _Parser:
             else:
                 condition = self._text()
         condition = self._attributed(condition) if scanner.match(_ATTRIBUTES) else condition
-        if condition is not None and condition.depth > NESTING_MAX:
+        if condition is not None and condition.depth > NESTING_MAX + self._space.features.full_nesting:
             scanner.fail_for_depth()
         return condition
 

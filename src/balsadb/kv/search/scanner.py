@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Final, NoReturn
 
+from balsadb.kv.protocol.features import Features
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.text import unescaped
 from balsadb.kv.store.work_meter import WorkMeter
@@ -15,6 +16,8 @@ from balsadb.util.repetition import Repetition
 QUERY_BYTES_MAX: Final = 1024 * 1024
 """The limit on a query or expression, with each use of a parameter."""
 NESTING_MAX: Final = 128
+_INNERMOST_LEVELS: Final = 16
+"""What the parsers may recurse within the innermost parentheses, for fields, words and operators."""
 
 QUOTED: Final = re.compile(rb""""[^"\\]*(?:\\.[^"\\]*)*"|'[^'\\]*(?:\\.[^'\\]*)*'""", re.DOTALL)
 PARAMETER: Final = re.compile(rb"\$\w+")
@@ -26,7 +29,10 @@ _SPACE: Final = re.compile(rb"\s*")
 class Scanner:
     """A position in a text. Every method that takes something first skips white space."""
 
-    def __init__(self, text: bytes, parameters: Mapping[bytes, bytes], meter: WorkMeter) -> None:
+    def __init__(
+        self, text: bytes, parameters: Mapping[bytes, bytes], meter: WorkMeter, features: Features
+    ) -> None:
+        self._innermost_levels = _INNERMOST_LEVELS if features.full_nesting else 0
         self._text = text
         self._parameters = parameters
         self.meter = meter
@@ -109,12 +115,19 @@ class Scanner:
         """Take a parameter and return its value, or else take what must match a pattern."""
         return self.parameter(word) if (word := self.match(PARAMETER)) else self.match(pattern) or self.fail()
 
+    def take_parenthesis(self) -> bool:
+        """Take an opening parenthesis if it comes next. Raises CommandFailed if it is nested too deep."""
+        is_taken = self.take(b"(")
+        if is_taken and self._nesting > NESTING_MAX:
+            self.fail_for_depth()
+        return is_taken
+
     @contextmanager
     def nested(self) -> Iterator[None]:
         """Count one level of nesting."""
         self.meter.add(2)
         self._nesting += 1
-        if self._nesting > NESTING_MAX:
+        if self._nesting > NESTING_MAX + self._innermost_levels:
             self.fail_for_depth()
         yield
         self._nesting -= 1

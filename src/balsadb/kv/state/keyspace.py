@@ -179,7 +179,7 @@ class Keyspace(RecordSpace):
             self.sizes.settle(self.meter)
         inner = self._inner
         if inner is None:
-            inner = self._inner = self.within(OverlayStore(self.records))
+            inner = self._inner = self.within(OverlayStore(self.records, self.features))
         else:  # reuse the nested keyspace, since creating one takes longer than running a short script
             inner._follow(self)
         return inner

@@ -26,7 +26,8 @@ _COPIED_BYTES: Final = 4_096
 _EDITED_STRINGS: Final = 4
 """Editing a long string charges its whole length to the write budget. Outside transactions, that charge is
 capped at `Limits.entry_bytes` divided by this number. Otherwise one SETBIT on a huge string would exceed
-`entry_bytes`, and the log entry's remaining commands would have to be proposed again."""
+`entry_bytes`, and the log entry's remaining commands would have to be proposed again. From feature
+level 8 on, the cap applies to only one string of an entry, since all of them stay in memory together."""
 
 
 def write_all(space: Keyspace, values: Mapping[bytes, bytes]) -> ErrorReply | None:
@@ -90,8 +91,9 @@ def edit(
     # The whole string stays in memory until a checkpoint, so its length is charged to the write budget,
     # once per log entry (rule S5).
     held = value.size - (len(former[VALUE]) if former is not None and former[INDEX] == space.index else 0)
-    if not space.in_transaction:
-        held = min(held, space.limits.entry_bytes // _EDITED_STRINGS)
+    capped = space.limits.entry_bytes // _EDITED_STRINGS
+    if not space.in_transaction and (space.spent < capped or not space.features.bounded_memory):
+        held = min(held, capped)
     spent = space.spent + len(key) + max(held, sum([len(data) for _, data in changes]))
     if spent > space.spent_max:
         return OVER_BUDGET

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from balsadb.errors import InvariantError
+from balsadb.kv.protocol.errors import OVER_BUDGET, CommandFailed
+from balsadb.kv.protocol.features import Features
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import Range, is_page
@@ -22,6 +26,8 @@ COLLECTION_BYTES: Final = 1_024
 _EXPIRY_BYTES: Final = 96
 _PAGE_COPIES: Final = 2
 """A changed page takes up to this many times its `size`, with spare room in its lists and its patch."""
+_COUNTED_RECORDS: Final = 256
+"""The memory of changed records is added up this many at a time, so a small transaction pays nothing."""
 _BORROWED: Final = -1
 """The `Cell.epoch` of a key that has only a new expiry time. Its value is the base's, or a stub."""
 
@@ -29,7 +35,7 @@ _BORROWED: Final = -1
 class OverlayStore(Records):
     """One transaction's writes on top of a store, to be merged into it or discarded as a whole."""
 
-    def __init__(self, base: Records) -> None:
+    def __init__(self, base: Records, features: Features | None = None) -> None:
         self._base = base
         self._changes: dict[bytes, Cell | None] = {}
         """The transaction's writes; None for a deleted key. Pages in here are private copies."""
@@ -43,6 +49,12 @@ class OverlayStore(Records):
         """Net change in the number of keys."""
         self.strings = self.collections = 0
         """The numbers of keys that the transaction has written, which count towards a script's memory."""
+        self._features = features
+        """With these, a change raises CommandFailed once the records exceed `Limits.buffered_bytes`. The
+        command is then half done, so the transaction must be discarded."""
+        self._counted: i64 = 0
+        self._counted_bytes = 0
+        """The memory of the first `_counted` changes, each as of the time when it was counted."""
         self._last_key: bytes | None = None
         self._last: Cell | None = None
         self._last_is_own = False
@@ -119,7 +131,21 @@ class OverlayStore(Records):
         self._changes[key] = Cell(cell.joined(), index, position, deadline_ms, epoch)
         self._last_key = None
 
+    @property
+    def is_full(self) -> bool:
+        """Tell whether the changed records take too much memory."""
+        return self._features is not None and self._counted_bytes > self._features.limits.buffered_bytes
+
+    def _count_changes(self) -> None:
+        for key in islice(reversed(self._changes), len(self._changes) - self._counted):
+            self._counted_bytes += _record_bytes(key, self._changes[key], 1)
+        self._counted = len(self._changes)
+        if self.is_full:
+            raise CommandFailed(OVER_BUDGET)
+
     def _change(self, key: bytes, cell: Cell | None) -> None:
+        if len(self._changes) >= self._counted + _COUNTED_RECORDS:
+            self._count_changes()
         if cell is not None and not is_page(key):
             if isinstance(cell.value, Page):
                 self.collections += 1
@@ -187,12 +213,7 @@ class OverlayStore(Records):
         size = STRING_BYTES * len(self._dropped)
         for key, cell in self._changes.items():
             meter.add(1)
-            if cell is None:
-                size += STRING_BYTES + len(key)
-            elif is_page(key) or isinstance(cell.value, Collection):
-                size += COLLECTION_BYTES + len(key) + _PAGE_COPIES * len(cell.value)
-            else:
-                size += STRING_BYTES + len(key) + len(cell.value)
+            size += _record_bytes(key, cell, _PAGE_COPIES)
         for entry in self._expiry_changes:
             meter.add(1)
             size += _EXPIRY_BYTES + len(entry)
@@ -221,8 +242,23 @@ class OverlayStore(Records):
     def discard(self) -> None:
         """Reset the overlay for the next transaction, whether or not it was merged."""
         self._changes.clear()
-        self.strings = self.collections = 0
+        self.strings = self.collections = self._counted_bytes = 0
+        self._counted = 0
         self._expiry_changes.clear()
         if self._dropped:
             self._dropped = []
         self._cleared, self._grown, self._last_key, self._last = False, 0, None, None
+
+
+def exceeded_bytes(records: Records, limits: Limits) -> int:
+    """Return the limit to name in the error when a transaction or script has changed too much."""
+    is_full = isinstance(records, OverlayStore) and records.is_full
+    return limits.buffered_bytes if is_full else limits.change_bytes
+
+
+def _record_bytes(key: bytes, cell: Cell | None, page_copies: int) -> int:
+    if cell is None:
+        return STRING_BYTES + len(key)
+    if is_page(key) or isinstance(cell.value, Collection):
+        return COLLECTION_BYTES + len(key) + page_copies * len(cell.value)
+    return STRING_BYTES + len(key) + len(cell.value)

@@ -6,6 +6,7 @@ from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.store.checkpoint import Checkpoint
+from balsadb.kv.store.read_cache import RECORD_MEMORY_BYTES
 from balsadb.raft.node import Node
 from balsadb.raft.ready import WriteBatch
 from balsadb.raft.roles import Leader
@@ -120,6 +121,14 @@ class Checkpoints:
             or machine.changed_bytes - buffer.longest_edited >= self._changed_bytes_max
             or self._log_due
         )
+
+    @property
+    def hold_too_much(self) -> bool:
+        """Tell whether the next entry must wait until a checkpoint is written, which frees its memory."""
+        size = 0
+        for checkpoint in self._machine.store.checkpoints:
+            size += checkpoint.size + RECORD_MEMORY_BYTES * len(checkpoint.changes)
+        return size > self._options.unwritten_bytes_max
 
     @property
     def near(self) -> bool:

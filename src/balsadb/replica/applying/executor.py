@@ -101,6 +101,8 @@ class Executor:
         store = machine.store
         self._gate.follow()
         while handed and not self._status.is_installing and (not self._checkpoints.due or self.freeze()):
+            if store.checkpoints and self._checkpoints.hold_too_much:
+                break
             if self._turn.spent_bytes >= self._options.apply_bytes_max:
                 # This turn's entries have reached `apply_bytes_max`, so yield to the event loop. The limit
                 # counts bytes written, since even a small entry can write megabytes (rule S5).
@@ -262,7 +264,9 @@ class Executor:
     @property
     def waits_for_checkpoints(self) -> bool:
         """Tell whether applying, and therefore clients, are stalled until a checkpoint is written."""
-        return bool(self.handed and self._machine.store.checkpoints) and self._checkpoints.due
+        if not (self.handed and self._machine.store.checkpoints):
+            return False
+        return self._checkpoints.due or self._checkpoints.hold_too_much
 
     def begin_install(self, index: Index) -> bool:
         """Prepare for a snapshot at `index`: suspend applying and checkpoints until `install`.

@@ -19,6 +19,7 @@ from balsadb.kv.protocol.reply import OK, ErrorReply, Status
 from balsadb.kv.state.user import User
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.passwords import hash_digest, hash_password, salt_of
+from balsadb.util.password_file import PASSWORD_BYTES_MAX
 
 Loggable: TypeAlias = list[bytes] | Status | ErrorReply
 """The command for the log, or the reply if nothing is to be logged."""
@@ -41,6 +42,7 @@ _NO_DIGEST: Final = bad_modifier(
     SECRET,
     b"The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters",
 )
+_TOO_LONG: Final = bad_modifier(SECRET, b"A password has at most %d bytes" % PASSWORD_BYTES_MAX)
 _TOO_MANY: Final = bad_modifier(SECRET, b"At most %d passwords can be given at a time" % HASHED_MAX)
 
 
@@ -71,6 +73,8 @@ def make_loggable(argv: Sequence[bytes], accounts: Accounts) -> Loggable:
             if isinstance(word, ErrorReply):
                 return word
             words += word
+        elif modifier[:1] == b">" and len(modifier) > 1 + PASSWORD_BYTES_MAX:
+            return _TOO_LONG
         elif modifier[:1] in b"><":
             words.append(sign + hash_password(modifier[1:], own))
         elif is_hash(modifier[1:]):

@@ -82,7 +82,7 @@ class _Parser:
 
     def _operand(self) -> Expression:
         scanner = self._scanner
-        if scanner.take(b"("):
+        if scanner.take_parenthesis():
             inner = self.binary(1)
             scanner.expect(b")")
             return inner

@@ -147,7 +147,7 @@ class Aggregation:
         return name
 
     def _expression(self, text: bytes) -> Expression:
-        scanner = Scanner(text, self._options.parameters, self._space.meter)
+        scanner = Scanner(text, self._options.parameters, self._space.meter, self._space.features)
         return parse_expression(scanner, self._use, self._steps.memory)
 
     def _apply(self, text: bytes, name: bytes) -> _Step:
