@@ -56,6 +56,7 @@ class TwinProbe(probe.Probe):
         await until(lambda: not replica.is_busy)
         limits.trim(self.server)
         replica.messages._messages.clear()
+        replica.machine.state.scripts._read.clear()
         with patch.object(replica.store.cache, "bytes_max", 0):
             while replica.store.cache.trim():
                 pass
