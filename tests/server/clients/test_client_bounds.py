@@ -12,7 +12,7 @@ from balsadb.resp.decode import encode_command
 from balsadb.server.clients.dispatch import command_group
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.clients.net import connection, memory_limit, scheduler, timeouts
-from balsadb.server.clients.net.connection import DEFERRED_SLICE_BYTES, INPUT_SLICE_BYTES
+from balsadb.server.clients.net.connection import DEFERRED_SLICE_BYTES, INPUT_SLICE_BYTES, SLICE_COMMANDS_MIN
 from balsadb.server.clients.net.flow_control import FULL_MS_MAX, STUCK_MS_MAX, UNSENT_BYTES_HIGH
 from balsadb.server.clients.net.scheduler import TURN_COMMANDS_MAX, TURN_RESUMES_MAX
 from balsadb.server.telemetry import event_log
@@ -257,6 +257,18 @@ def test_every_client_that_waits_has_its_share_before_another_one_has_two():
         shares = [len(transport.sent) for _, transport in clients]
         share = (DEFERRED_SLICE_BYTES // 6 + 1) * len(b"+PONG\r\n")
         assert max(shares) - min(shares) <= 2 * share
+
+
+def test_a_crowd_of_pipelines_is_answered_in_few_writes():
+    rig = Rig()
+    clients = [rig.connect(kernel_bytes=10**9) for _ in range(200)]
+    exhaust(rig)
+    for client, _ in clients:
+        client.data_received(b"ECHO %b\r\n" % (b"v" * 100) * 2 * SLICE_COMMANDS_MIN)
+    rig.registry.flush()
+    rig.registry.flush()
+    answered = {transport.sent.count(b"$") for _, transport in clients} - {0}
+    assert SLICE_COMMANDS_MIN <= min(answered) < 2 * SLICE_COMMANDS_MIN
 
 
 def test_one_client_that_waits_alone_uses_all_of_its_turns():

@@ -46,8 +46,11 @@ INPUT_SLICE_BYTES: Final = 16 * 1024
 """A larger chunk of input is parsed in slices of this size. One socket read can return 256 KiB, and parsing
 that many tiny commands at once would delay all other clients by 50 ms."""
 DEFERRED_SLICE_BYTES: Final = 2 * 1024
-"""Bytes of a client's deferred input that are parsed in one time slice. The slice is extended until it yields
-a command; then the next client is served."""
+"""Bytes of a client's deferred input that are parsed in one time slice, unless they yield few commands."""
+SLICE_COMMANDS_MIN: Final = 128
+"""A time slice is extended until it yields this many commands, or one command and `INPUT_SLICE_BYTES`. When
+thousands of clients wait, each slice becomes a request and a socket write, which must not outweigh its
+commands."""
 SMALL_INPUT_BYTES: Final = 512
 """Input of at most this size is still accepted after a turn has reached `scheduler.TURN_COMMANDS_MAX`, up to
 twice that limit, so that light clients don't queue behind heavy ones."""
@@ -229,12 +232,13 @@ class ClientConnection(Client):
             self.dispatch_gathered()
 
     def _take_deferred_slice(self) -> None:
-        """Parse deferred input until a command is complete. The scheduler dispatches the commands later."""
+        """Parse one time slice of deferred input. The scheduler dispatches the commands later."""
         incoming, scheduler = self._input, self._registry.scheduler
-        commands = 0
-        while not commands and incoming.deferred.length and self._flow.may_parse(self):
-            commands = incoming.gather(DEFERRED_SLICE_BYTES)
-            if not scheduler.has_time():
+        commands, end = 0, incoming.gathered_bytes + INPUT_SLICE_BYTES
+        while incoming.deferred.length and self._flow.may_parse(self):
+            commands += incoming.gather(DEFERRED_SLICE_BYTES)
+            enough = SLICE_COMMANDS_MIN if incoming.gathered_bytes < end else 1
+            if commands >= enough or not scheduler.has_time():
                 break
         scheduler.commands_processed += commands
         scheduler.gathers(self)
