@@ -20,6 +20,7 @@ from balsadb.kv.apply.runners import (
     call,
     charged_size,
     fitting,
+    limited_handler,
     refuse_growth,
 )
 from balsadb.kv.apply.splitting import SHARD, shard
@@ -363,7 +364,7 @@ def _run_alone(space: Keyspace, argv: list[bytes]) -> Reply:
             return command
         if command.handler is None or command.unlogged:
             return NOT_LOGGED
-        handler = command.handler
+        handler = limited_handler(command, command.handler)
     reply = call(handler, space, argv)
     if reply is _OVER_BUDGET:
         _use_up_budget(space)

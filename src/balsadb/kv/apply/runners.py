@@ -40,6 +40,7 @@ from balsadb.kv.protocol.reply import OK, ErrorReply, PublishCount, Reply, Statu
 from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
 from balsadb.kv.protocol.wrappers import unwrap_once, unwrap_run_as
 from balsadb.kv.search.upkeep import BACKFILL
+from balsadb.kv.search.write_limits import KEY_COMMANDS, limited, run_and_index
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.parts import ABANDON, PART
 from balsadb.kv.state.scattered_changes import FEW_ELEMENTS, change_elements
@@ -53,6 +54,7 @@ _NEWEST_COMMAND: Final = NEWEST_COMMAND
 _NOT_ONCE: Final = NOT_ONCE
 _SCRIPTING: Final = b"scripting"
 _KEYED: Final = b"hash", b"set", b"sorted-set", b"geo", b"stream"
+_DOCUMENTS: Final = b"hash", b"json"
 ANY_COUNT: Final = 2**61
 """The maximum argument count of a variadic command; small enough for mypyc to compare it unboxed."""
 HEADERS: Final = {EXEC: 2, ONCE_EXEC: 5}
@@ -66,6 +68,13 @@ def _changes_elements(command: Command | None) -> bool:
     )
 
 
+def limited_handler(command: Command, handler: Handler) -> Handler:
+    """Return a command's handler, with the limits on what search indexes add if it changes documents."""
+    if command.kind is Kind.WRITE and (command.group in _DOCUMENTS or command.name in KEY_COMMANDS):
+        return limited(handler, command.name, command.group)
+    return handler
+
+
 def _runners(*kinds: Kind, unlogged: bool) -> dict[bytes, _Runner]:
     """Return handler and arity of all commands of the given kinds, by name in upper and lower case.
 
@@ -76,7 +85,7 @@ def _runners(*kinds: Kind, unlogged: bool) -> dict[bytes, _Runner]:
         if command.kind in kinds and command.handler is not None and (unlogged or not command.unlogged):
             many = FEW_ELEMENTS if _changes_elements(command) else ANY_COUNT  # `call` runs longer ones
             most = command.arity if command.arity > 0 else many
-            runner = (command.handler, abs(command.arity), most)
+            runner = (limited_handler(command, command.handler), abs(command.arity), most)
             found[command.name] = found[command.name.lower()] = runner
     return found
 
@@ -138,7 +147,9 @@ def call(handler: Handler, space: Keyspace, argv: list[bytes]) -> Reply:
     """Run a handler, and return its error reply if it raises CommandFailed."""
     try:
         if len(argv) > FEW_ELEMENTS and _changes_elements(lookup(argv[0])):
-            return change_elements(space, argv[1], len(argv), lambda inner: handler(inner, argv))
+            return change_elements(
+                space, argv[1], len(argv), lambda inner: run_and_index(handler, space, inner, argv)
+            )
         return handler(space, argv)
     except CommandFailed as refused:
         return refused.refusal

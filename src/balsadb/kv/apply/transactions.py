@@ -18,12 +18,14 @@ from balsadb.kv.protocol.errors import (
     LEFT_SLOT,
     NOT_IN_TRANSACTION,
     OVER_BUDGET,
+    CommandFailed,
     reply_too_long,
     transaction_too_large,
 )
 from balsadb.kv.protocol.event_classes import FOLLOWED
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Blocked, NullArray, Reply
+from balsadb.kv.search.write_limits import index_before_commit
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.removals import is_unchanged
 from balsadb.kv.state.session_record import checksum_of
@@ -98,8 +100,7 @@ def _run_queued(
         if inner.full and reply is not None and reply is inner.no_room():
             return reply
         if reply is OVER_BUDGET:
-            space.spent = space.spent_max + 1  # the discarded transaction still uses up the write budget
-            return transaction_too_large(exceeded_bytes(inner.records, inner.limits))
+            return _too_large(space, inner)
         size += charged_size(space, reply)
         if size > space.limits.reply_bytes:
             space.spent += inner.spent
@@ -108,11 +109,21 @@ def _run_queued(
         space.meter.add_command(0)
         if stopwatch is not None:
             stopwatch.lap(commands[inner.position])
+    if inner.databases.stale is not None:
+        try:
+            index_before_commit(space, inner)
+        except CommandFailed:
+            return _too_large(space, inner)
     space.spent += inner.spent
     if space.spent > space.spent_max:
         return OVER_BUDGET
     space.commit()
     return replies
+
+
+def _too_large(space: Keyspace, inner: Keyspace) -> Reply:
+    space.spent = space.spent_max + 1  # the discarded transaction still uses up the write budget
+    return transaction_too_large(exceeded_bytes(inner.records, inner.limits))
 
 
 def run_transaction_once(

@@ -42,6 +42,7 @@ from balsadb.kv.protocol.reply import (
     Status,
     Verbatim,
 )
+from balsadb.kv.search.write_limits import index_before_commit
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.store.overlay import COLLECTION_BYTES, STRING_BYTES, OverlayStore, exceeded_bytes
@@ -326,6 +327,8 @@ def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[b
     try:
         host = _Commands(space, inner, program.commands, keys)
         reply: Reply = program.run(host, keys, arguments, steps, memory)
+        if inner.databases.stale is not None:
+            _index(space, inner)
     except _LeftSlot:
         space.spent += inner.spent
         return LEFT_SLOT
@@ -344,6 +347,13 @@ def _run_inside(space: Keyspace, inner: Keyspace, program: Program, argv: list[b
     space.spend(inner.spent)
     space.commit()
     return reply
+
+
+def _index(space: Keyspace, inner: Keyspace) -> None:
+    try:
+        index_before_commit(space, inner)
+    except CommandFailed:
+        raise _Exhausted from None
 
 
 def _ping(_: Keyspace, argv: list[bytes]) -> Reply:

@@ -9,6 +9,7 @@ What is stored:
     segments           the postings of its words
     catalog            a database's indexes and aliases
     upkeep             follows changed keys, indexes existing ones, and compacts and converts indexes
+    write_limits       counts what that adds to a write
 
 Queries:
     query              parses one, with `scanner`, `word_query`, `value_query`, `vector_query` and `options`

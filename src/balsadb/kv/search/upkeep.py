@@ -9,6 +9,7 @@ from balsadb.kv.search.catalog import Definition, definitions
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.rows import row_or_reason
 from balsadb.kv.search.schema import Schema
+from balsadb.kv.search.terms import Row
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.steps import ELEMENT_WORK, Step, work_so_far
 from balsadb.kv.store.database_view import RecordSpace
@@ -26,6 +27,8 @@ _PARSED_BYTES: Final = 32
 """Parsing this many bytes of a document is one unit of a step's work."""
 _WORD_BYTES: Final = 8
 """What a word of a new text is charged to the write budget."""
+_TERM_BYTES: Final = 64
+"""About the memory of a new tag, number or distinct word until the next checkpoint."""
 _TERM_WORK: Final = 5
 """Looking up a word in the vocabulary, and its share of sealing."""
 _MAINTENANCE_FACTOR: Final = 2
@@ -49,7 +52,8 @@ def stored_document(space: RecordSpace, key: bytes, schema: Schema) -> Collectio
 def update_indexes(space: Keyspace) -> int:
     """Index the keys that have changed, and return the work (`kv.state.steps`).
 
-    This can't fail, so its writes are charged without a check.
+    In a transaction, raises CommandFailed if that exceeds the limits on a write (`kv.search.write_limits`).
+    Elsewhere this can't fail, so its writes are charged without a check.
     """
     total = 0
     selected = space.database
@@ -68,8 +72,22 @@ def update_indexes(space: Keyspace) -> int:
                     total += work + _keep_up(space, index, owed)
                     if size:  # removing a document can take more than adding it
                         space.state.step_costs.written += work + work // 4
+                    if _is_limited(space):
+                        space.spend(0)
     space.select(selected)
     return total
+
+
+def _is_limited(space: Keyspace) -> bool:
+    return space.in_transaction and space.features.bounded_memory
+
+
+def _added_bytes(old: Row | None, row: Row) -> int:
+    """Return what a row's new terms and vectors are charged to a write that can still be refused."""
+    terms = len(row.terms if old is None else set(row.terms).difference(old.terms))
+    terms += 0 if row.new_text is None else row.new_text.terms
+    vectors = [data for name, data in row.vectors.items() if old is None or name not in old.vectors]
+    return _TERM_BYTES * terms + sum([len(data) for data in vectors if isinstance(data, bytes)])
 
 
 def _index_key(space: Keyspace, index: Index, key: bytes, *, moves: bool = False) -> tuple[int, int, int]:
@@ -86,8 +104,11 @@ def _index_key(space: Keyspace, index: Index, key: bytes, *, moves: bool = False
         index.note_failure(key, row)
         row = None
     if row is not None and row is not old:
-        vectors = sum(len(data) for data in row.vectors.values() if isinstance(data, bytes))
-        space.spent += 2 * (len(key) + sum(map(len, row.terms)) + len(row.words)) + vectors
+        space.spent += 2 * (len(key) + sum(map(len, row.terms)) + len(row.words))
+        if not _is_limited(space):
+            space.spent += sum(len(data) for data in row.vectors.values() if isinstance(data, bytes))
+        elif not moves:
+            space.spent += _added_bytes(old, row)
     index.update(key, (was_document, old), row, value is not None)
     size = 0 if value is None else len(value)
     work = work_so_far(space) - before + size // _PARSED_BYTES

@@ -29,6 +29,11 @@ def change_elements(space: Keyspace, key: bytes, count: int, change: Callable[[K
     value = space.records.value(space.name(key))
     if not isinstance(value, Collection) or value.pages * _PAGE_BYTES <= space.limits.buffered_bytes:
         return change(space)
+    return change_or_discard(space, change)
+
+
+def change_or_discard(space: Keyspace, change: Callable[[Keyspace], _T]) -> _T:
+    """Call `change` in a transaction of its own. Raises CommandFailed if it changes too much."""
     inner = space.begin()
     try:
         result = change(inner)
