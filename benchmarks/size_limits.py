@@ -2,16 +2,16 @@
 
     python benchmarks/size_limits.py --only values json --nodes 3
 
-Each group of limits gets new nodes with default settings but for a longer request timeout.
-After a large write the nodes are killed, so that
-they replay it, and every row ends with a checkpoint. A group ends with a restart. Meanwhile
-another process sends a SET or a GET every 50 ms; its wait counts from when the command was due. The exit
-status is 1 when a node died, a reply was wrong, the other client got an error, or the term changed.
+Each group of limits gets new nodes with default settings. After a large write the nodes are killed, so that
+they replay it, and every row ends with a checkpoint. A group ends with a restart. Meanwhile another process
+sends a SET or a GET every 50 ms; its wait counts from when the command was due. The exit status is 1 when a
+node died, a reply was wrong, the other client got an error, or the term changed.
 """
 
 from __future__ import annotations
 
 import argparse
+import resource
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -20,15 +20,25 @@ from pathlib import Path
 from typing import Any
 
 from balsadb.errors import BalsaError
-from balsadb.kv.protocol.limits import CURRENT, KEY_BYTES_MAX, SCRIPTS_MAX, SESSIONS_MAX, USERS_MAX
+from balsadb.kv.protocol.limits import (
+    CURRENT,
+    KEY_BYTES_MAX,
+    LIBRARIES_MAX,
+    SCRIPTS_MAX,
+    SESSIONS_MAX,
+    USERS_MAX,
+)
+from balsadb.kv.search.aggregation.values import MEMORY_BYTES_MAX
+from balsadb.kv.search.catalog import OVERLAPPING_MAX
 from balsadb.kv.search.rows import TERMS_MAX, UNICODE_WORDS_MAX
 from balsadb.kv.state.scan_cursors import CURSORS_MAX
 from balsadb.resp.parser import ARGUMENTS_MAX
 from balsadb.server.clients.dispatch.transaction import QUEUED_COMMANDS_MAX, WATCHED_KEYS_MAX
+from balsadb.server.clients.services.subscriptions import CHANNELS_MAX
 from balsadb.testing import LocalCluster
 from harness import BenchError, Machine, pack_command, run_main, say
 from kit.waiting import TimedOut
-from large_values import MIB, PATIENCE_SECONDS, Cap, expect
+from large_values import MIB, Cap, expect
 from limit_rig import Client, Rig
 from report import print_rows
 
@@ -36,6 +46,7 @@ FILL_ITEMS = 10_000
 LONGEST = CURRENT.value_bytes
 ELEMENT_BYTES = 110
 """With elements of this length, a command is close to the limits on its bytes and on its elements at once."""
+CLIENTS = 10_000
 TOO_MUCH = "would change more than"
 is_ok = b"OK".__eq__
 
@@ -63,6 +74,12 @@ def committed(replies: list[Any]) -> bool:
 def succeeded(replies: list[Any]) -> bool:
     """Tell whether no reply is an error."""
     return not any(isinstance(one, Exception) for one in replies)
+
+
+def source(frame: bytes, functions: int = 100) -> bytes:
+    """Return a script of 1 MiB, whose generated Python is close to its limit too."""
+    function = b"do local function f(a) %b end end " % (b"a = g(a) " * 900)
+    return (frame % (function * functions)).ljust(MIB - 100)
 
 
 def values(rig: Rig) -> None:
@@ -253,17 +270,58 @@ def json(rig: Rig) -> None:
     rig.write(f"JSON.MSET of {len(small) // 3:,} keys", pack_command("JSON.MSET", *small), is_ok)
 
 
+def create_indexes(rig: Rig, prefix: str, count: int, schema: str) -> None:
+    """Create indexes that cover the same keys."""
+    rig.fill(f"FT.CREATE {prefix}{n} PREFIX 1 {prefix} SCHEMA {schema}".split() for n in range(count))
+
+
 def search(rig: Rig) -> None:
     """The words and tags of a document, the indexes that cover it, and the size of a query."""
     text = b" ".join([b"w%014d" % number for number in range(UNICODE_WORDS_MAX - 8)])
     tags = b",".join([b"t%08d" % number for number in range(TERMS_MAX - 8)])
-    create = "FT.CREATE {} PREFIX 1 {} SCHEMA text TEXT NOSTEM tags TAG"
-    rig.fill(create.format(f"index{number}", "doc").split() for number in range(32))
-    hset = pack_command("HSET", "doc", "text", text, "tags", tags)
-    rig.write("a document of 524,288 words in 32 indexes", hset, lambda reply: reply == 2)
+    schema = "text TEXT NOSTEM tags TAG"
+    create_indexes(rig, "all", OVERLAPPING_MAX, schema)
+    create_indexes(rig, "doc", 7, schema)
+    name = f"{UNICODE_WORDS_MAX:,} words in"
+    rig.refused(f"{name} 32 indexes", pack_command("HSET", "all", "text", text, "tags", tags), TOO_MUCH)
+    rig.write(f"{name} 7", pack_command("HSET", "doc", "text", text, "tags", tags), lambda reply: reply == 2)
     query = b"|".join([b"w%014d" % number for number in range(65_536)])
-    found = pack_command("FT.SEARCH", "index0", query, "NOCONTENT")
+    found = pack_command("FT.SEARCH", "doc0", query, "NOCONTENT")
     rig.row("a query of 65,536 words", found, lambda reply: reply == [1, b"doc"])
+
+
+def indexes(rig: Rig) -> None:
+    """What indexes add to a transaction of vectors or long words, and to the removal of a document."""
+    create_indexes(rig, "vector", 1, "v VECTOR FLAT 6 TYPE FLOAT32 DIM 32768 DISTANCE_METRIC L2")
+    hsets = [pack_command("HSET", b"vector%d" % n, "v", b"%08d" % n * 16_384) for n in range(2_000)]
+    rig.refused("MULTI of 250 MiB of vectors", multi(hsets), TOO_MUCH, len(hsets) + 2)
+    rig.write("MULTI of 158 MiB of vectors", multi(hsets[:1_264]), committed, 1_266)
+    create_indexes(rig, "words", OVERLAPPING_MAX, "text TEXT NOSTEM")
+    text = b" ".join([b"w%01022d" % number for number in range(8_192)])
+    both = multi(pack_command("HSET", b"words%d" % number, "text", text) for number in range(2))
+    rig.refused("MULTI of 16 MiB of words in 32 indexes", both, TOO_MUCH, 4)
+    hset = pack_command("HSET", "words", "text", text[: 6 * MIB])
+    rig.write("6 MiB of words in 32 indexes", hset, lambda reply: reply == 1)
+    create_indexes(rig, "tags", OVERLAPPING_MAX, "tags TAG")
+    hset = pack_command("HSET", "tags", "tags", b",".join([b"t%014d" % n for n in range(TERMS_MAX)]))
+    rig.write(f"{TERMS_MAX:,} tags in 32 indexes", hset, lambda reply: reply == 1)
+    rig.write("DEL of them", pack_command("DEL", "tags"), lambda reply: reply == 1)
+
+
+def aggregations(rig: Rig) -> None:
+    """The memory of an aggregation's groups, and that of open cursors."""
+    create_indexes(rig, "row", 1, "n NUMERIC")
+    rig.fill(["HSET", b"row%d" % n, "n", b"%d" % n, "text", (b"%d" % n).ljust(MIB)] for n in range(300))
+
+    def grouped(count: int, *more: str) -> bytes:
+        steps = ["LOAD", "1", "@text", "GROUPBY", "1", "@text", "REDUCE", "COUNT", "0"]
+        return pack_command("FT.AGGREGATE", "row0", f"@n:[0 ({count}]", *steps, *more)
+
+    rig.refused("groups of 300 MiB", grouped(300), str(MEMORY_BYTES_MAX))
+    rig.row("groups and result of 250 MiB", grouped(125), lambda reply: len(reply) == 126)
+    cursor = grouped(125, "WITHCURSOR", "COUNT", "1")
+    rig.row("2 cursors of 125 MiB", cursor * 2, succeeded, 2)
+    rig.refused("1 more", cursor, "cursor")
 
 
 def scripts(rig: Rig) -> None:
@@ -275,11 +333,23 @@ def scripts(rig: Rig) -> None:
     rig.refused("strings of 256 MiB", pack_command("EVAL", strings, "0"), "memory")
     store = "for i = 1, 319 do redis.call('SET', i, string.rep('x', 2^20) .. i) end return 1"
     rig.write("a script that writes 319 MiB", pack_command("EVAL", store, "0"), lambda reply: reply == 1)
-    functions = b"".join([b"do local function f(a) return a + %08d end end " % n for n in range(19_000)])
-    rig.row("a source of 1 MiB", pack_command("EVAL", functions, "0"), lambda got: "Error" not in str(got))
+    rig.write("a source of 1 MiB", pack_command("EVAL", source(b"%b return 1"), "0"), lambda got: got == 1)
     count = 2 * SCRIPTS_MAX
     many = b"".join(pack_command("EVAL", f"return {n} --{'x' * 8_000}", "0") for n in range(count))
     rig.write(f"{count:,} scripts of 8 KB", many, list(range(count)).__eq__, count)
+
+
+def libraries(rig: Rig) -> None:
+    """The number and the size of function libraries."""
+    frame = b"#!lua name=l%d\nredis.register_function('f%d', function() return 1 end) %%b"
+    large = [pack_command("FUNCTION", "LOAD", source(frame % (n, n))) for n in range(5)]
+    rig.write("4 libraries of 1 MiB", b"".join(large[:4]), succeeded, 4)
+    rig.refused("1 more", large[4], "libraries")
+    rig.fill([["FUNCTION", "FLUSH"]])
+    small = [
+        pack_command("FUNCTION", "LOAD", source(frame % (n, n), 0)[:4_000]) for n in range(LIBRARIES_MAX)
+    ]
+    rig.write(f"{LIBRARIES_MAX:,} libraries of 4 KB", b"".join(small), succeeded, LIBRARIES_MAX)
 
 
 def sessions(rig: Rig) -> None:
@@ -310,18 +380,25 @@ def clients(rig: Rig) -> None:
     def subscribe() -> None:
         subscribers = [Client(rig.address) for _ in range(4)]
         for at, one in enumerate(subscribers):
-            for some in batches(100_000):
-                names = [b"%d:%d" % (at, number) for number in some]
+            for some in batches(CHANNELS_MAX):
+                names = [b"%d:%0190d" % (at, number) for number in some]
                 expect("success", succeeded(one.send(pack_command("SUBSCRIBE", *names), len(names))), True)
 
     rig.measure("128 MiB of subscriptions", subscribe)
+
+    def connect() -> None:
+        many = [Client(rig.address) for _ in range(CLIENTS - 10)]  # the rig has connections too
+        expect("the replies", {one.ask("SET", "k", bytes(16_384)) for one in many}, {b"OK"})
+
+    rig.measure(f"{CLIENTS:,} clients", connect)
 
 
 GROUPS: dict[str, Callable[[Rig], None]] = {
     group.__name__: group
     for group in (
         *(values, commands, arguments, transactions, changes, pages, writes, replies),
-        *(lists, sets, zsets, comparisons, keys, cursors, json, search, scripts, sessions, clients),
+        *(lists, sets, zsets, comparisons, keys, cursors, json, search, indexes, aggregations),
+        *(scripts, libraries, sessions, clients),
     )
 }
 
@@ -329,7 +406,7 @@ GROUPS: dict[str, Callable[[Rig], None]] = {
 def survives(name: str, options: argparse.Namespace, rows: list[list[str]]) -> bool:
     """Run one group on new nodes, and add its rows."""
     began = time.monotonic()
-    settings = {"memory-bytes": options.cap_mib * MIB, "request-timeout-ms": 1000 * PATIENCE_SECONDS}
+    settings = {"memory-bytes": options.cap_mib * MIB}  # what a node finds in its container
     with LocalCluster(options.nodes, settings=settings) as cluster:
         cap = Cap(cluster, options.cap_mib)
         try:
@@ -361,6 +438,8 @@ def main() -> int:
     options = parser.parse_args()
     for line in Machine.inspect(Path(tempfile.gettempdir())).lines():
         print(line)
+    most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     rows: list[list[str]] = []
     results = [survives(name, options, rows) for name in options.only]
     print_rows("command", ["seconds", "others' longest wait, ms", "peak MiB"], rows)

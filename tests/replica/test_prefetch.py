@@ -15,6 +15,8 @@ from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind
 from balsadb.replica.applying import prefetch
+from balsadb.replica.requests.deadlines import STALL_MS_MAX
+from balsadb.replica.requests.refusals import UNKNOWN
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica.rig import WALL_MS, Rig, write_of
 from replica.sizes_rig import SizesRig
@@ -47,6 +49,16 @@ def answer(rig: Rig) -> list[bytes]:
     keys = rig.read()
     rig.turn()
     return keys
+
+
+@pytest.mark.parametrize(("wait_ms", "reply"), [(10_000, 2), (STALL_MS_MAX + 3_000, UNKNOWN)])
+def test_a_write_waits_for_a_slow_prefetch_beyond_its_timeout_unless_the_disk_is_stuck(rig, wait_ms, reply):
+    write = Request(ConnectionOrder(), RequestKind.WRITE, [[b"APPEND", b"a", b"x"]], [], 1, 1)
+    rig.replica.submit(write, rig.now_ms)
+    rig.tick(wait_ms // 10)
+    while rig.replica.machine.applied_index < rig.node.commit_index:
+        answer(rig)
+    assert write.replies == [reply]
 
 
 def test_a_read_of_a_cold_key_waits_for_it(rig):

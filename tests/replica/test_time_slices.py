@@ -133,3 +133,37 @@ def test_requests_wait_for_checkpoints_beyond_their_timeout_unless_the_disk_is_s
     rig.write()
     rig.turn()
     assert request.replies == [reply]
+
+
+@pytest.mark.parametrize(("size", "reply"), [(2**24, OK), (2**10, UNKNOWN)])
+def test_a_pause_for_a_large_entry_does_not_count_towards_timeouts(size, reply):
+    rig = Rig(1, (1,), request_timeout_ms=100)
+    rig.lead()
+    rig.tick()
+    ask(rig, [b"SETRANGE", b"k", b"%d" % size, b"x"])
+    rig.turn()
+    request = ask(rig, [b"SET", b"other", b"v"])
+    rig.pass_time(1_000)
+    in_flight = rig.replica.turn(rig.now_ms - 1_000, rig.wall_ms, True).write
+    rig.replica.tick(rig.now_ms, rig.wall_ms)
+    rig.replica.persisted(in_flight.number)
+    rig.turn()
+    assert request.replies == [reply]
+
+
+@pytest.mark.parametrize(("size", "reply"), [(2_000, OK), (100, UNKNOWN)])
+def test_a_write_waits_for_the_log_while_a_large_checkpoint_is_written(size, reply):
+    rig = Rig(1, (1,), request_timeout_ms=100, unwritten_bytes_max=4_000)
+    rig.lead()
+    ask(rig, [b"SET", b"k", bytes(size)])
+    rig.turn()
+    rig.replica.take_snapshot()
+    rig.turn()
+    request = ask(rig, [b"SET", b"other", b"v"])
+    in_flight = rig.replica.turn(rig.now_ms, rig.wall_ms, True).write
+    for _ in range(50):
+        rig.pass_time(10)
+        rig.replica.tick(rig.now_ms, rig.wall_ms)
+    rig.replica.persisted(in_flight.number)
+    rig.turn()
+    assert request.replies == [reply]

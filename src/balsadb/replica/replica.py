@@ -412,7 +412,7 @@ class Replica:
         deadlines = self._deadlines
         self.wall_ms = wall_ms
         is_usable = status.is_usable
-        is_excused = deadlines.tick(now_ms, status.is_busy, self._executor.waits_for_checkpoints)
+        is_excused = deadlines.tick(now_ms, status.is_busy, self._executor.waits_for_disk(now_ms))
         if is_usable and node.core.ahead_ms != self.machine.state.ahead_ms:
             node.note_ahead(self.machine.state.ahead_ms)
             # Checkpoint the new offset between log time and wall clock: a restarted leader needs it to resume

@@ -131,6 +131,13 @@ class Checkpoints:
         return size > self._options.unwritten_bytes_max
 
     @property
+    def has_large(self) -> bool:
+        """Tell whether a large write is being saved, which can delay the writes to the log for seconds."""
+        return any(
+            4 * one.size > self._options.unwritten_bytes_max for one in self._machine.store.checkpoints
+        )
+
+    @property
     def near(self) -> bool:
         """Tell whether changed keys, changed bytes or log bytes are halfway to triggering a checkpoint."""
         machine, options = self._machine, self._options

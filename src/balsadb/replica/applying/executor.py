@@ -160,6 +160,8 @@ class Executor:
             if entry.kind is _COMMANDS:
                 is_own = self._apply_commands(entry, skips)
                 self._turn.spent_bytes += machine.spent
+                if machine.spent > self._options.large_bytes:
+                    self._turn.note_large()
                 if machine.state.scripts.steps:
                     self._turn.note_scripts(is_own)
             else:
@@ -267,6 +269,14 @@ class Executor:
         if not (self.handed and self._machine.store.checkpoints):
             return False
         return self._checkpoints.due or self._checkpoints.hold_too_much
+
+    def waits_for_disk(self, now_ms: int) -> bool:
+        """Tell whether requests may be held up by checkpoints or by loading large values. Call it each tick."""
+        if self._prefetcher.takes_long(now_ms):
+            return True
+        if not self._machine.store.checkpoints:
+            return False
+        return self.waits_for_checkpoints or self._checkpoints.has_large
 
     def begin_install(self, index: Index) -> bool:
         """Prepare for a snapshot at `index`: suspend applying and checkpoints until `install`.

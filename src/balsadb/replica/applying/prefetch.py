@@ -25,6 +25,7 @@ from balsadb.kv.store.records import VALUE, Record
 from balsadb.raft.entry import payload_of
 from balsadb.raft.types import Entry, EntryKind, Index
 from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.requests.deadlines import LONG_MS
 from balsadb.replica.requests.request import Request
 from balsadb.replica.writes.proposals import Proposals
 
@@ -42,7 +43,7 @@ DECODED_BYTES_MAX: Final = 256 * 1024
 class Prefetch:
     """A request to read keys from disk before the entries or reads that need them run (rule R5)."""
 
-    __slots__ = ("base", "covers", "evictions", "expiry_start", "keys", "needs", "room", "slices")
+    __slots__ = ("base", "covers", "evictions", "expiry_start", "keys", "needs", "room", "seen_ms", "slices")
 
     def __init__(
         self,
@@ -69,6 +70,8 @@ class Prefetch:
         """Key ranges to read ahead for scans, as (start, number of keys)."""
         self.covers = 0
         """The entries up to this index need nothing but these keys; 0 if that is not known."""
+        self.seen_ms = 0
+        """The time of the first tick during the prefetch."""
 
 
 class _Rounds:
@@ -115,6 +118,13 @@ class Prefetcher:
         """Abandon the prefetch in flight, because the state has been replaced."""
         self.in_flight, self._reads, self._index = None, 0, 0
         self._batches.clear()
+
+    def takes_long(self, now_ms: int) -> bool:
+        """Tell, at a tick, whether the prefetch in flight takes long, as that of a large value does."""
+        if (prefetch := self.in_flight) is None:
+            return False
+        prefetch.seen_ms = prefetch.seen_ms or now_ms
+        return now_ms - prefetch.seen_ms >= LONG_MS
 
     def take_batch(self, index: Index) -> Batch | None:
         """Return the batch of an entry that is about to be applied, if it is already decoded."""

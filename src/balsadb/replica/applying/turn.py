@@ -86,6 +86,10 @@ class Turn:
             self._status.enter(Phase.IDLE)
         return was_suspended
 
+    def note_large(self) -> None:
+        """Note that an entry has written or returned much, which may have delayed the next tick."""
+        self._deadlines.has_run_large = True
+
     def note_scripts(self, is_own: bool) -> None:
         """Charge the Lua steps of recent scripts to `spent_bytes`, and keep their log lines if `is_own`."""
         scripts = self._machine.state.scripts
