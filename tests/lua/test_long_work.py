@@ -13,6 +13,8 @@ from balsadb.lua import Library, LuaSyntaxError, Script, ScriptError
 from balsadb.lua.runtime.limits import SCRIPT_STEPS
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.sorting import merge_sort
+from cycles import no_cycles
+from lua.programs import program
 from lua.scripts import Commands, Legacy, run
 
 COUNT = 50_000
@@ -126,3 +128,9 @@ def test_a_long_source_compiles_from_level_4_on_and_keeps_its_line_numbers():
     with pytest.raises(LuaSyntaxError, match="chunk has more than 131072 bytes"):
         Script(b" " * 200_000, Legacy())
     assert sys.getrecursionlimit() == limit
+
+
+def test_compiling_leaves_no_reference_cycles_for_a_node_to_freeze():
+    with no_cycles():
+        for seed in range(5):
+            Script(program(seed).encode())

@@ -53,14 +53,14 @@ class Library:
         except LuaSyntaxError as error:
             raise LuaSyntaxError(b"ERR Error compiling function: " + error.text) from None
         self.kept = kept or Kept(name, source, self._describe(host))
-        self.functions = {each.name: LibraryFunction(self, each) for each in self.kept.functions}
+        self.functions = {each.name: LibraryFunction(self._chunk, each) for each in self.kept.functions}
 
     def _describe(self, host: Host) -> tuple[Described, ...]:
         """Run the library's top-level code, and return its functions' metadata. Raises LuaSyntaxError."""
         run = Run(host)
         sys.setrecursionlimit(sys.getrecursionlimit() + FRAMES_MAX)
         try:
-            found = self.register(run)
+            found = _register(self._chunk, run)
         except LimitExceeded:
             raise LuaSyntaxError(_TIMEOUT) from None
         except (LuaError, TypeError) as error:
@@ -79,37 +79,38 @@ class Library:
         ]
         return tuple(described)
 
-    def register(self, run: Run) -> dict[bytes, Registered]:
-        """Run the library's top-level code, and return the functions that it registers, by name.
 
-        Raises the same exceptions as a running script.
-        """
-        found: dict[bytes, Registered] = {}
-        run.registered = found
-        if not self._chunk.are_fixed:
-            give_globals(run, LOADING)
-        self._chunk.main()(run)
-        run.registered = None
-        run.functions = found
-        if not self._chunk.are_fixed:
-            give_globals(run, FUNCTION)
-        return found
+def _register(chunk: Chunk, run: Run) -> dict[bytes, Registered]:
+    """Run a library's top-level code, and return the functions that it registers, by name.
+
+    Raises the same exceptions as a running script.
+    """
+    found: dict[bytes, Registered] = {}
+    run.registered = found
+    if not chunk.are_fixed:
+        give_globals(run, LOADING)
+    chunk.main()(run)
+    run.registered = None
+    run.functions = found
+    if not chunk.are_fixed:
+        give_globals(run, FUNCTION)
+    return found
 
 
 class LibraryFunction(Program):
     """A function of a library, as FCALL runs it."""
 
-    def __init__(self, library: Library, described: Described) -> None:
+    def __init__(self, chunk: Chunk, described: Described) -> None:
         super().__init__()
         self.flags = frozenset(described.flags)
         self.described = described
-        self._library = library
+        self._chunk = chunk
 
     def execute(self, run: Run, keys: list[bytes], arguments: list[bytes]) -> Any:
         name = self.described.name
 
         def call(run: Run) -> Value:
-            found = self._library.register(run)
+            found = _register(self._chunk, run)
             # The library's top-level code may register different functions than it did at FUNCTION LOAD.
             if name not in found and not run.is_legacy:
                 raise LuaError(error_table(b"ERR Function not found"))

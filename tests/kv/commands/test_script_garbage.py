@@ -9,6 +9,7 @@ import tracemalloc
 import pytest
 
 from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
+from balsadb.kv.state import scripts
 from balsadb.lua import Script
 from balsadb.lua.memory import garbage, limit
 from balsadb.lua.memory.census import Census
@@ -262,3 +263,26 @@ def test_garbage_that_was_small_when_it_was_counted_is_freed(monkeypatch):
     )
     assert reply == 1
     assert peak < 1.5 * LIMIT
+
+
+@pytest.mark.parametrize("body", ["local function f() return %d end return f()", "return _G and %d"])
+@pytest.mark.parametrize("kind", ["script", "library"])
+def test_code_that_the_cluster_has_dropped_is_freed_although_the_node_froze_it(kind, body, monkeypatch):
+    monkeypatch.setattr(scripts, "SCRIPTS_MAX", 5)
+    fed = Fed()
+
+    def blocks_after(numbers: range) -> int:
+        for number in numbers:
+            code = body.encode() % number
+            if kind == "script":
+                assert fed.do([b"EVAL", code, b"0"]) == number
+            else:
+                library = b"#!lua name=a\nredis.register_function('f', function () %b end)" % code
+                assert fed.do([b"FUNCTION", b"LOAD", b"REPLACE", library]) == b"a"
+                assert fed.do("FCALL f 0") == number
+            gc.collect(0)
+            gc.freeze()
+        return sys.getallocatedblocks()
+
+    before = blocks_after(range(1_000, 1_100))
+    assert blocks_after(range(1_100, 1_300)) - before < 1_000

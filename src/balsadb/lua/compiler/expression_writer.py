@@ -230,7 +230,7 @@ class ExpressionWriter:
         """Return the expression that reads a Lua variable."""
         local, known, module = node.local, self.known, self.module
         if local is not None:
-            kind = b"local" if local.function is self.function else b"upvalue"
+            kind = b"local" if local.function == self.function.number else b"upvalue"
             text = f"{local.text}[0]" if local.boxed else local.text
             found = ClientArgument if local.is_argument and not local.reassigned else Variable
             return found(node.line, text, (kind, node.name), local.counts and not local.reassigned)

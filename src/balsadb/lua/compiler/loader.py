@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import weakref
 from typing import Any, Final
 
 from balsadb.lua.compiler.generated import Globals, Module
@@ -71,11 +72,18 @@ class Chunk:
         sites = (Site(0), *(site for _, _, site in module.lines))
         self._namespace: dict[str, Any] = {**NAMESPACE, **module.values, "chunk": name}
         self._namespace |= {"source": full_name, "sites": sites}
-        self._main = self._make()
+        self._main = None
+        if self.are_fixed:
+            self._main = self._make()
+            # The functions and their namespace are a reference cycle, and a node never collects an old one.
+            weakref.finalize(self, self._main.__globals__.clear).atexit = False
 
     def main(self) -> Function:
-        """Return the chunk's top-level function; a new one each time if the chunk can change its globals."""
-        return self._main if self.are_fixed else self._make()
+        """Return the chunk's top-level function; a new one each time if the chunk can change its globals.
+
+        Otherwise the function works only as long as the chunk exists.
+        """
+        return self._main or self._make()
 
     def _make(self) -> Function:
         namespace = self._namespace.copy()

@@ -168,7 +168,7 @@ class Parser:
         scope = self._scope
         self._limit(scope, len(scope.visible) + pending + 1, LOCALS_MAX, b"local variables")
         self._locals += 1
-        return Local(name, scope.function, f"v{self._locals}")
+        return Local(name, scope.function.number, f"v{self._locals}")
 
     def _find(self, name: bytes) -> Local | None:
         """Resolve a name to a local or an upvalue, or return None for a global."""

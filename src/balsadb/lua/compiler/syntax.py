@@ -10,10 +10,10 @@ class Local:
 
     __slots__ = ("captured", "counts", "function", "is_argument", "name", "reassigned", "text")
 
-    def __init__(self, name: bytes, function: Function, text: str) -> None:
+    def __init__(self, name: bytes, function: int, text: str) -> None:
         self.name = name
         self.function = function
-        """The function that declares the variable."""
+        """The number of the function that declares the variable. A reference to it would form a cycle."""
         self.text = text
         """The variable's name in the generated Python code."""
         self.captured = False
