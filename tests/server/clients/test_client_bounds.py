@@ -12,7 +12,11 @@ from balsadb.resp.decode import encode_command
 from balsadb.server.clients.dispatch import command_group
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.clients.net import connection, memory_limit, scheduler, timeouts
-from balsadb.server.clients.net.connection import DEFERRED_SLICE_BYTES, INPUT_SLICE_BYTES, SLICE_COMMANDS_MIN
+from balsadb.server.clients.net.client_input import (
+    DEFERRED_SLICE_BYTES,
+    INPUT_SLICE_BYTES,
+    SLICE_COMMANDS_MIN,
+)
 from balsadb.server.clients.net.flow_control import FULL_MS_MAX, STUCK_MS_MAX, UNSENT_BYTES_HIGH
 from balsadb.server.clients.net.scheduler import TURN_COMMANDS_MAX, TURN_RESUMES_MAX
 from balsadb.server.telemetry import event_log

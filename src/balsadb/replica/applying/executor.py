@@ -271,7 +271,7 @@ class Executor:
         return self._checkpoints.due or self._checkpoints.hold_too_much
 
     def waits_for_disk(self, now_ms: int) -> bool:
-        """Tell whether requests may be held up by checkpoints or by loading large values. Call it each tick."""
+        """Tell whether checkpoints or the loading of large values may delay requests. Call it each tick."""
         if self._prefetcher.takes_long(now_ms):
             return True
         if not self._machine.store.checkpoints:

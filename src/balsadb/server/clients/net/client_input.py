@@ -2,9 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import Final
+
 from balsadb.resp.decode import encode_command
 from balsadb.resp.parser import CommandParser
 from balsadb.server.clients.net.input_buffer import InputBuffer
+
+INPUT_SLICE_BYTES: Final = 16 * 1024
+"""A larger chunk of input is parsed in slices of this size. One socket read can return 256 KiB, and parsing
+that many tiny commands at once would delay all other clients by 50 ms."""
+DEFERRED_SLICE_BYTES: Final = 2 * 1024
+"""Bytes of a client's deferred input that are parsed in one time slice, unless they yield few commands."""
+SLICE_COMMANDS_MIN: Final = 128
+"""A time slice is extended until it yields this many commands, or one command and `INPUT_SLICE_BYTES`. When
+thousands of clients wait, each slice becomes a request and a socket write, which must not outweigh its
+commands."""
 
 
 class ClientInput:
@@ -50,6 +63,17 @@ class ClientInput:
         self.backlog += commands
         self.gathered_bytes += len(data)
         return len(commands)
+
+    def gather_slice(self, may_parse: Callable[[], bool], has_time: Callable[[], bool]) -> int:
+        """Parse one time slice of deferred bytes into the backlog; return the number of commands parsed."""
+        commands = 0
+        end = self.gathered_bytes + INPUT_SLICE_BYTES
+        while self.deferred.length and may_parse():
+            commands += self.gather(DEFERRED_SLICE_BYTES)
+            enough = SLICE_COMMANDS_MIN if self.gathered_bytes < end else 1
+            if commands >= enough or not has_time():
+                break
+        return commands
 
     def take_backlog(self) -> list[list[bytes]]:
         """Remove and return the parsed commands."""

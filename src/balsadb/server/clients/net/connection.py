@@ -14,6 +14,7 @@ their methods only in the uncommon cases.
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import Final, cast
 
 from balsadb.kv.protocol.errors import ViewClosed
@@ -28,7 +29,7 @@ from balsadb.server.clients.dispatch.command_group import CommandGroup, UserChan
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.clients.net.authentication import change_users, log_in, make_user_change
 from balsadb.server.clients.net.base import Client
-from balsadb.server.clients.net.client_input import ClientInput
+from balsadb.server.clients.net.client_input import INPUT_SLICE_BYTES, ClientInput
 from balsadb.server.clients.net.flow_control import (
     UNANSWERED_BYTES_MAX,
     UNANSWERED_COMMANDS_MAX,
@@ -42,15 +43,6 @@ from balsadb.server.clients.net.reply_queue import OUTPUT_BYTES_HIGH, ReplyQueue
 from balsadb.server.clients.net.reply_weight import unread_bytes
 from balsadb.server.telemetry.event_log import event_log
 
-INPUT_SLICE_BYTES: Final = 16 * 1024
-"""A larger chunk of input is parsed in slices of this size. One socket read can return 256 KiB, and parsing
-that many tiny commands at once would delay all other clients by 50 ms."""
-DEFERRED_SLICE_BYTES: Final = 2 * 1024
-"""Bytes of a client's deferred input that are parsed in one time slice, unless they yield few commands."""
-SLICE_COMMANDS_MIN: Final = 128
-"""A time slice is extended until it yields this many commands, or one command and `INPUT_SLICE_BYTES`. When
-thousands of clients wait, each slice becomes a request and a socket write, which must not outweigh its
-commands."""
 SMALL_INPUT_BYTES: Final = 512
 """Input of at most this size is still accepted after a turn has reached `scheduler.TURN_COMMANDS_MAX`, up to
 twice that limit, so that light clients don't queue behind heavy ones."""
@@ -234,13 +226,8 @@ class ClientConnection(Client):
     def _take_deferred_slice(self) -> None:
         """Parse one time slice of deferred input. The scheduler dispatches the commands later."""
         incoming, scheduler = self._input, self._registry.scheduler
-        commands, end = 0, incoming.gathered_bytes + INPUT_SLICE_BYTES
-        while incoming.deferred.length and self._flow.may_parse(self):
-            commands += incoming.gather(DEFERRED_SLICE_BYTES)
-            enough = SLICE_COMMANDS_MIN if incoming.gathered_bytes < end else 1
-            if commands >= enough or not scheduler.has_time():
-                break
-        scheduler.commands_processed += commands
+        may_parse = partial(self._flow.may_parse, self)
+        scheduler.commands_processed += incoming.gather_slice(may_parse, scheduler.has_time)
         scheduler.gathers(self)
         if incoming.deferred.length and self._flow.may_parse(self):
             scheduler.schedule(self)
