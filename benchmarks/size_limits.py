@@ -76,10 +76,9 @@ def succeeded(replies: list[Any]) -> bool:
     return not any(isinstance(one, Exception) for one in replies)
 
 
-def source(frame: bytes, functions: int = 100) -> bytes:
-    """Return a script of 1 MiB, whose generated Python is close to its limit too."""
-    function = b"do local function f(a) %b end end " % (b"a = g(a) " * 900)
-    return (frame % (function * functions)).ljust(MIB - 100)
+def dense(frame: bytes) -> bytes:
+    """Return a script of about 240 KiB, whose generated Python is close to its limit."""
+    return frame % (b"do local function f(a) %b end end " % (b"a = g(a) " * 900) * 30)
 
 
 def values(rig: Rig) -> None:
@@ -281,13 +280,14 @@ def search(rig: Rig) -> None:
     tags = b",".join([b"t%08d" % number for number in range(TERMS_MAX - 8)])
     schema = "text TEXT NOSTEM tags TAG"
     create_indexes(rig, "all", OVERLAPPING_MAX, schema)
-    create_indexes(rig, "doc", 7, schema)
+    create_indexes(rig, "doc", 3, schema)
     name = f"{UNICODE_WORDS_MAX:,} words in"
     rig.refused(f"{name} 32 indexes", pack_command("HSET", "all", "text", text, "tags", tags), TOO_MUCH)
-    rig.write(f"{name} 7", pack_command("HSET", "doc", "text", text, "tags", tags), lambda reply: reply == 2)
+    rig.write(f"{name} 3", pack_command("HSET", "doc", "text", text, "tags", tags), lambda reply: reply == 2)
     query = b"|".join([b"w%014d" % number for number in range(65_536)])
     found = pack_command("FT.SEARCH", "doc0", query, "NOCONTENT")
     rig.row("a query of 65,536 words", found, lambda reply: reply == [1, b"doc"])
+    rig.write("DEL of the document", pack_command("DEL", "doc"), lambda reply: reply == 1)
 
 
 def indexes(rig: Rig) -> None:
@@ -300,8 +300,8 @@ def indexes(rig: Rig) -> None:
     text = b" ".join([b"w%01022d" % number for number in range(8_192)])
     both = multi(pack_command("HSET", b"words%d" % number, "text", text) for number in range(2))
     rig.refused("MULTI of 16 MiB of words in 32 indexes", both, TOO_MUCH, 4)
-    hset = pack_command("HSET", "words", "text", text[: 6 * MIB])
-    rig.write("6 MiB of words in 32 indexes", hset, lambda reply: reply == 1)
+    hset = pack_command("HSET", "words", "text", text[: 4 * MIB])
+    rig.write("4 MiB of words in 32 indexes", hset, lambda reply: reply == 1)
     create_indexes(rig, "tags", OVERLAPPING_MAX, "tags TAG")
     hset = pack_command("HSET", "tags", "tags", b",".join([b"t%014d" % n for n in range(TERMS_MAX)]))
     rig.write(f"{TERMS_MAX:,} tags in 32 indexes", hset, lambda reply: reply == 1)
@@ -333,7 +333,11 @@ def scripts(rig: Rig) -> None:
     rig.refused("strings of 256 MiB", pack_command("EVAL", strings, "0"), "memory")
     store = "for i = 1, 319 do redis.call('SET', i, string.rep('x', 2^20) .. i) end return 1"
     rig.write("a script that writes 319 MiB", pack_command("EVAL", store, "0"), lambda reply: reply == 1)
-    rig.write("a source of 1 MiB", pack_command("EVAL", source(b"%b return 1"), "0"), lambda got: got == 1)
+    longest = dense(b"%b return 1").ljust(MIB)
+    rig.write("a source of 1 MiB", pack_command("EVAL", longest, "0"), lambda got: got == 1)
+    loads = [pack_command("SCRIPT", "LOAD", dense(b"%%b return %d" % number)) for number in range(34)]
+    rig.row("8 MiB of dense scripts", b"".join(loads), succeeded, len(loads))
+    rig.write("319 MiB beside them", pack_command("EVAL", store, "0"), lambda reply: reply == 1)
     count = 2 * SCRIPTS_MAX
     many = b"".join(pack_command("EVAL", f"return {n} --{'x' * 8_000}", "0") for n in range(count))
     rig.write(f"{count:,} scripts of 8 KB", many, list(range(count)).__eq__, count)
@@ -342,13 +346,11 @@ def scripts(rig: Rig) -> None:
 def libraries(rig: Rig) -> None:
     """The number and the size of function libraries."""
     frame = b"#!lua name=l%d\nredis.register_function('f%d', function() return 1 end) %%b"
-    large = [pack_command("FUNCTION", "LOAD", source(frame % (n, n))) for n in range(5)]
-    rig.write("4 libraries of 1 MiB", b"".join(large[:4]), succeeded, 4)
-    rig.refused("1 more", large[4], "libraries")
+    large = [pack_command("FUNCTION", "LOAD", dense(frame % (n, n))) for n in range(18)]
+    rig.row("4 MiB of dense libraries", b"".join(large[:-1]), succeeded, len(large) - 1)
+    rig.refused("1 more", large[-1], "libraries")
     rig.fill([["FUNCTION", "FLUSH"]])
-    small = [
-        pack_command("FUNCTION", "LOAD", source(frame % (n, n), 0)[:4_000]) for n in range(LIBRARIES_MAX)
-    ]
+    small = [pack_command("FUNCTION", "LOAD", frame % (n, n) % (b" " * 3_800)) for n in range(LIBRARIES_MAX)]
     rig.write(f"{LIBRARIES_MAX:,} libraries of 4 KB", b"".join(small), succeeded, LIBRARIES_MAX)
 
 

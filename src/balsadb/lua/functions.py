@@ -52,6 +52,7 @@ class Library:
             self._chunk = Chunk(text, b"@user_function", FUNCTION, host, LOADING)
         except LuaSyntaxError as error:
             raise LuaSyntaxError(b"ERR Error compiling function: " + error.text) from None
+        self.lines = self._chunk.lines
         self.kept = kept or Kept(name, source, self._describe(host))
         self.functions = {each.name: LibraryFunction(self._chunk, each) for each in self.kept.functions}
 

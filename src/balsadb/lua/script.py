@@ -32,6 +32,7 @@ class Script(Program):
             self._chunk = Chunk(text, b"@user_script", SCRIPT, host)
         except LuaSyntaxError as error:
             raise LuaSyntaxError(b"ERR Error compiling script (new function): " + error.text) from None
+        self.lines = self._chunk.lines
         items = self._chunk.items
         self._keys_taken, self._arguments_taken = items.get(b"KEYS", _WHOLE), items.get(b"ARGV", _WHOLE)
         self._main = self._chunk.main() if self._chunk.are_fixed else None

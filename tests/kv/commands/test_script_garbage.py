@@ -9,8 +9,9 @@ import tracemalloc
 import pytest
 
 from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
-from balsadb.kv.state import scripts
+from balsadb.kv.state import libraries, scripts
 from balsadb.lua import Script
+from balsadb.lua.compiler.loader import Chunk
 from balsadb.lua.memory import garbage, limit
 from balsadb.lua.memory.census import Census
 from balsadb.lua.runtime.holders import holding
@@ -286,3 +287,21 @@ def test_code_that_the_cluster_has_dropped_is_freed_although_the_node_froze_it(k
 
     before = blocks_after(range(1_000, 1_100))
     assert blocks_after(range(1_100, 1_300)) - before < 1_000
+
+
+@pytest.mark.parametrize("kind", ["script", "library"])
+def test_compiled_code_is_bounded_and_compiled_again_when_it_is_needed(kind, monkeypatch):
+    for module in scripts, libraries:
+        monkeypatch.setattr(module, "COMPILED_LINES_MAX", 1_000)
+    fed, calls = Fed(), []
+    for number in range(30):
+        code = b"local a = 0 %b return a + %d" % (b"a = tonumber(a) " * 50, number)
+        if kind == "script":
+            calls.append([b"EVALSHA", fed.do([b"SCRIPT", b"LOAD", code]), b"0"])
+        else:
+            form = b"#!lua name=l%d\nredis.register_function('f%d', function () %b end)"
+            fed.do([b"FUNCTION", b"LOAD", form % (number, number, code)])
+            calls.append(f"FCALL f{number} 0")
+    for number, call in enumerate(calls):
+        assert 0 < sum(one.lines for one in gc.get_objects() if type(one) is Chunk) <= 1_000
+        assert fed.do(call) == number

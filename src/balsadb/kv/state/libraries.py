@@ -11,6 +11,7 @@ from typing import Final
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import LIBRARIES_MAX
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.state.scripts import COMPILED_LINES_MAX
 from balsadb.lua import Host, Kept, Library
 from balsadb.lua.execution import Program
 from balsadb.lua.functions import split_library
@@ -33,6 +34,7 @@ class Libraries:
         """`kept` are the stored libraries; `read` is this process's cache of compiled ones, by source."""
         self.kept = kept
         self._read = {one.source: read[one.source] for one in kept if one.source in read} if read else {}
+        self._trim()
         self._owners = {function.name.lower(): one for one in kept for function in one.functions}
         """The library of each function, by lowercase function name."""
 
@@ -67,7 +69,14 @@ class Libraries:
             if not compiles:
                 return None
             library = self._read[kept.source] = Library(kept.source, host, kept)
+            self._trim()
         return _function_of(library, function)
+
+    def _trim(self) -> None:
+        """Drop the oldest compiled libraries, if they take too much memory."""
+        lines = sum([library.lines for library in self._read.values()])
+        while lines > COMPILED_LINES_MAX:
+            lines -= self._read.pop(next(iter(self._read))).lines
 
     def load(self, source: bytes, replace: bool, host: Host, bytes_max: int) -> tuple[bytes, Libraries]:
         """Compile a library; return its name and a new `Libraries` that includes it. Raises CommandFailed or

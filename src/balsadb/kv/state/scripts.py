@@ -21,6 +21,9 @@ from balsadb.lua.script import Script
 LINES_MAX: Final = 32
 LINE_BYTES_MAX: Final = 1_024
 """Limits on `redis.log`: `LINES_MAX` lines are buffered, and each is truncated to this many bytes."""
+COMPILED_LINES_MAX: Final = 1_000_000
+"""Lines of generated Python that a process keeps for scripts, and again for libraries: about 150 MiB. The
+limits on sources don't bound them, since dense Lua takes over 100 times its size when it is compiled."""
 _TRIAL_BYTES_MAX: Final = 1_024
 """Size of the longest script that a dry run compiles. Compiling a longer one would exceed the dry run's work
 limit, so every dry run of that script would start to compile it and never finish."""
@@ -43,6 +46,8 @@ class Scripts:
         """Recently sent scripts, compiled, by source text. A lookup here is faster than computing the SHA-1.
         Not replicated."""
         self._read_size = 0
+        self._compiled_lines = 0
+        """Lines that were generated since both caches of compiled scripts were last emptied."""
         self.is_trial = False
         """True for the copy that a dry run uses."""
         self.origin: Scripts | None = None
@@ -148,7 +153,11 @@ class Scripts:
     def _compile(self, source: bytes, host: Host) -> Script:
         if self.is_trial and len(source) > _TRIAL_BYTES_MAX:
             raise CommandFailed(NOT_IN_SCRIPT)  # too long to compile in a dry run; any error ends that run
-        return Script(source, host)
+        script = Script(source, host)
+        self._compiled_lines += script.lines
+        if self._compiled_lines > COMPILED_LINES_MAX:
+            self._compiled, self._read, self._read_size, self._compiled_lines = {}, {}, 0, script.lines
+        return script
 
     def add(self, source: bytes, loaded: bool, host: Host) -> Script:
         """Compile and cache a script. Raises LuaSyntaxError.
