@@ -351,8 +351,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
                     raise
                 answers += [error] * (len(parts) - len(answers))
                 break
-        results = read_all(parts, answers, self._read)
-        return checked(parts, results) if raises else results
+        return read_all(parts, answers, self._read, raises)
 
     async def _run_transaction(self, parts: list[Operation[Any]], raises: bool) -> list[Any]:
         results = await self._run(as_transaction(parts)) if parts else []

@@ -116,10 +116,13 @@ def in_rounds(parts: list[Operation[Any]]) -> list[list[Operation[Any]]]:
     The retry of a read must not see a write that follows it. So a few quick reads before a write run in the
     session, where a retry gets the first reply. After any other reads, a write begins a new round.
     """
+    kinds = [part.command.kind for part in parts]
+    if kinds.count(Kind.READ) in (0, len(parts)):
+        return [parts]
     rounds: list[list[Operation[Any]]] = [[]]
     reads: list[Operation[Any]] = []
-    for part in parts:
-        if part.command.kind is Kind.READ:
+    for part, kind in zip(parts, kinds, strict=True):
+        if kind is Kind.READ:
             reads.append(part)
             continue
         if len(reads) <= NEAR_COMMANDS and all(map(_is_quick, reads)):
@@ -141,16 +144,20 @@ def _in_session(read: Operation[Any]) -> Operation[Any]:
 
 
 def read_all(
-    parts: list[Operation[Any]], answers: list[Any], read: Callable[[Operation[Any], Any], Any]
+    parts: list[Operation[Any]], answers: list[Any], read: Callable[[Operation[Any], Any], Any], raises: bool
 ) -> list[Any]:
-    """Convert the replies to a pipeline with `read`, and leave the exceptions among them."""
+    """Convert the replies to a pipeline with `read`. Unless `raises`, exceptions stay among the results."""
     results = []
+    has_failed = False
     for part, answer in zip(parts, answers, strict=True):
-        if part.reply_optional and isinstance(answer, ReplyLost):
+        if not isinstance(answer, BaseException):
+            results.append(read(part, answer))
+        elif part.reply_optional and isinstance(answer, ReplyLost):
             results.append(read(part, None))
         else:
-            results.append(answer if isinstance(answer, BaseException) else read(part, answer))
-    return results
+            results.append(answer)
+            has_failed = True
+    return checked(parts, results) if has_failed and raises else results
 
 
 def checked(parts: list[Operation[Any]], results: list[Any]) -> list[Any]:

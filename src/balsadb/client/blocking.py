@@ -318,8 +318,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
                     raise
                 answers += [error] * (len(parts) - len(answers))
                 break
-        results = read_all(parts, answers, self._read)
-        return checked(parts, results) if raises else results
+        return read_all(parts, answers, self._read, raises)
 
     def _run_transaction(self, parts: list[Operation[Any]], raises: bool) -> list[Any]:
         results = self._run(as_transaction(parts)) if parts else []
