@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from unittest.mock import Mock
 
 import pytest
@@ -322,3 +323,31 @@ def test_no_decoded_batch_stays_behind_when_own_entries_are_applied_together(rig
         answer(rig)
     assert all(write.replies for write in writes)
     assert rig.replica._prefetcher._batches == {}
+
+
+@pytest.mark.parametrize(("entries", "commands"), [(1, 60), (60, 1)])
+def test_the_dry_runs_before_one_prefetch_do_bounded_work(monkeypatch, entries, commands):
+    """They can't be suspended."""
+    rig = Rig(2, (1, 2, 3))
+    rig.machine.store.table.complete = False
+    rig.follow()
+    elements = [b"%d" % number for number in range(3_000)]
+    batches = [
+        [[b"RPUSH", b"list", *elements]],
+        *[[[b"SORT", b"list", b"STORE", b"to"]] * commands] * entries,
+    ]
+    first, *rest = (
+        encode_entry(1, index, WALL_MS, EntryKind.COMMANDS, encode_batch(1, 1, index, batch))
+        for index, batch in enumerate(batches, 1)
+    )
+    rig.append(first, commit=1)
+    rig.tick(10)
+    assert rig.machine.read([b"LLEN", b"list"]) == len(elements)
+    dry_runs, dry_run = Counter(), cold_keys._first_missing
+    monkeypatch.setattr(
+        cold_keys,
+        "_first_missing",
+        lambda *how: dry_runs.update([rig.machine.applied_index]) or dry_run(*how),
+    )
+    rig.append(*rest, commit=len(batches))
+    assert max(dry_runs.values()) < 30

@@ -508,7 +508,7 @@ class TestColdKeys:
     def test_a_command_in_a_session_names_its_keys(self, commands, keys):
         machine = at_level(StateMachine([1]))
         machine.store.table.complete = False  # as if something were on the disk
-        assert cold_names(machine._space, [words(command) for command in commands]) == keys
+        assert cold_names(machine._space, [words(command) for command in commands], 10**9) == keys
 
 
 # ------------------------------------------------------------------ against a model

@@ -56,6 +56,10 @@ EXAMINED_MAX: Final = 16_384
 suspended. Any further keys are read from disk when their command runs."""
 DRY_RUN_UNITS: Final = 4_096
 """Work limit of a dry run, which can't be suspended. A longer command reads its remaining pages on demand."""
+ENTRY_UNITS: Final = 8 * DRY_RUN_UNITS
+"""Work limit for all commands of an entry. Those beyond it read from disk when they run, in time slices."""
+_SETUP_UNITS: Final = 16
+"""The work of the dry run of a write, besides that of its command."""
 READ_DRY_RUN_UNITS: Final = 256
 READ_KEYS_MAX: Final = 2_048
 """The lower limits for a read, which can load the rest on a read view without holding others up (rule R6)."""
@@ -137,17 +141,20 @@ class ColdKeys:
         batch = batch or decode_batch(payload)
         found: list[bytes] = []
         done = 0
+        space = self._space
+        until = space.meter.units + ENTRY_UNITS
         if batch is not None:
             for asker in batch.askers if isinstance(batch, SelectedBatch) else ():
-                found += cold_names(self._space, batch.commands[done : asker.start], 0, needs)
+                found += cold_names(space, batch.commands[done : asker.start], until, 0, needs)
                 done = asker.start + asker.count
-                found += cold_names(self._space, batch.commands[asker.start : done], asker.database, needs)
-            found += cold_names(self._space, batch.commands[done:], 0, needs)
+                found += cold_names(space, batch.commands[asker.start : done], until, asker.database, needs)
+            found += cold_names(space, batch.commands[done:], until, 0, needs)
         return found + self.of_reads([argv for _, argv in reads], needs)
 
     def of_reads(self, commands: Sequence[list[bytes]], needs: Needs | None = None) -> list[bytes]:
         """Return the storage keys to prefetch for read commands; also add them to `needs`."""
-        return cold_names(self._space, unwrap_transactions(commands), 0, needs, True)
+        until = self._space.meter.units + DRY_RUN_UNITS
+        return cold_names(self._space, unwrap_transactions(commands), until, 0, needs, READ_KEYS_MAX)
 
     def deadlines(self, time_ms: int) -> bytes | None:
         """Return where to start prefetching the expiry index for a log entry with log time `time_ms`.
@@ -199,21 +206,21 @@ def _cold_names_of_step(space: Keyspace, job: bytes, size: int) -> list[bytes]:
 def cold_names(
     space: Keyspace,
     commands: Iterable[list[bytes]],
+    units_max: int,
     database: int = 0,
     needs: Needs | None = None,
-    are_reads: bool = False,
+    most: int = EXAMINED_MAX,
 ) -> list[bytes]:
     """Return the storage keys of the uncached records that commands need, possibly with duplicates.
 
-    Each is also added to `needs`, with how much of its record is needed. The work is added to the meter.
+    Each is also added to `needs`, with how much of its record is needed. The work is added to the meter,
+    and ends when that exceeds `units_max`.
     """
     found: list[bytes] = []
     if space.store.table.complete:
         return found
-    most = READ_KEYS_MAX if are_reads else EXAMINED_MAX
-    units_max = space.meter.units + DRY_RUN_UNITS
     for argv in islice(commands, most):
-        if are_reads and space.meter.units > units_max:
+        if space.meter.units > units_max:
             break
         try:
             missing, need = _cold_names_of(space, argv, database, most)
@@ -364,7 +371,9 @@ def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
         return None
     inner = space.within(_Resident(space.store))
     inner.seeds = None  # with new random numbers, each repetition would find another page missing
-    inner.meter = WorkMeter(_give_up, READ_DRY_RUN_UNITS if command.kind is Kind.READ else DRY_RUN_UNITS)
+    is_read = command.kind is Kind.READ
+    inner.meter = WorkMeter(_give_up, READ_DRY_RUN_UNITS if is_read else DRY_RUN_UNITS)
+    space.meter.units += 0 if is_read else _SETUP_UNITS
     if command.group == b"scripting":  # a dry run must not change the script cache (rule S4)
         inner.change_state(scripts=space.state.scripts.for_trial())
     try:

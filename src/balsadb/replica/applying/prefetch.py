@@ -36,6 +36,8 @@ Keys that are still missing then are read on demand.
 """
 READS_UNITS: Final = 512
 """Once finding the keys of some reads has taken this much work, later reads get a prefetch of their own."""
+ENTRIES_UNITS: Final = 8_192
+"""The same for entries."""
 DECODED_BYTES_MAX: Final = 256 * 1024
 """Limit on the entries that are kept decoded until they are applied. Decoding multiplies their size."""
 
@@ -186,17 +188,8 @@ class Prefetcher:
         rounds = self._entry_rounds
         self._begin_round(rounds)
         self._first_index = index
-        count = size = time_ms = 0
-        for entry in entries:
-            count, time_ms = count + 1, entry.time_ms
-            if entry.kind is EntryKind.COMMANDS and not is_risky(entry.index):
-                size += len(entry.encoded)
-                self._add_cold_keys(entry, keys, size <= DECODED_BYTES_MAX)
-            self._ends.append(len(keys))
-            if len(keys) > self._options.prefetch_keys_max:
-                break
-            self._index = entry.index
-        if due := self._machine.cold.due_keys(time_ms, count):
+        time_ms = self._examine(entries, is_risky, keys)
+        if due := self._machine.cold.due_keys(time_ms, len(self._ends)):
             # Prefetch expired keys first, since applying an entry starts by deleting them.
             wanted, keys = len(keys), dict.fromkeys(due, Need.HEADER) | keys
             self._ends = [end + len(keys) - wanted for end in self._ends]
@@ -212,6 +205,23 @@ class Prefetcher:
             self._index, rounds.count = max(self._index, index), 0
         self._for_reads = False
         return self._read(rounds, keys, (), covers)
+
+    def _examine(self, entries: deque[Entry], is_risky: Callable[[Index], bool], keys: Needs) -> int:
+        """Add the uncached keys of as many entries as one prefetch covers. Return the last one's log time."""
+        size = 0
+        meter = self._machine.meter
+        units_max = meter.units + ENTRIES_UNITS
+        for entry in entries:
+            if entry.kind is EntryKind.COMMANDS and not is_risky(entry.index):
+                size += len(entry.encoded)
+                self._add_cold_keys(entry, keys, size <= DECODED_BYTES_MAX)
+            self._ends.append(len(keys))
+            if len(keys) > self._options.prefetch_keys_max:
+                break
+            self._index = entry.index
+            if meter.units > units_max:
+                break
+        return entry.time_ms
 
     def _add_cold_keys(self, entry: Entry, keys: Needs, keeps_batch: bool) -> None:
         payload = payload_of(entry)
