@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
+from balsadb.kv.protocol.features import LEVEL_8, ROBUST, TRANSPARENT
 from balsadb.kv.protocol.setting_types import BadSettingError, Choice, Number, Setting, default_of
 from balsadb.kv.state.memory_limits import DATABASE_SETTINGS, MEMORY_SETTINGS, MemoryLimits
 from balsadb.lua.runtime.limits import (
@@ -22,14 +22,20 @@ from balsadb.lua.runtime.limits import (
 )
 
 FLAGS_APPLIED: Final = b"flags-applied"
-"""A checksum of the settings that a leader last took from its flags. Clients can't see or change it."""
+"""A checksum of the settings that a leader last took from its flags."""
+FLAGS_NAMED: Final = b"flags-named"
+"""A bit for each of `FLAG_NAMES` that was among them."""
+FLAGS_SHARD: Final = b"flags-shard"
+"""`Shard.born` of that leader's shard. A new shard inherits the settings, but has flags of its own."""
+HIDDEN: Final = (FLAGS_APPLIED, FLAGS_NAMED, FLAGS_SHARD)
+"""Clients can't see or change these."""
 _SCRIPT_MEMORY: Final = b"script-max-memory"
 READ_LEASES: Final = b"read-leases"
 CLUSTER_SETTINGS: Final[Mapping[bytes, Setting]] = {
     b"script-max-steps": Number(SCRIPT_STEPS, SCRIPT_STEPS_MIN, SCRIPT_STEPS_MAX),
     _SCRIPT_MEMORY: Number(SCRIPT_MEMORY, SCRIPT_MEMORY_MIN, UNLIMITED_MEMORY, memory=True),
     READ_LEASES: Choice(b"no"),
-    FLAGS_APPLIED: Number(0),
+    **dict.fromkeys(HIDDEN, Number(0)),
     **MEMORY_SETTINGS,
 }
 """The settings by name. Changing a name, a default or a range needs a new feature level."""
@@ -37,8 +43,12 @@ SETTING_LEVELS: Final[Mapping[bytes, int]] = {
     **dict.fromkeys(CLUSTER_SETTINGS, ROBUST),
     _SCRIPT_MEMORY: TRANSPARENT,
     READ_LEASES: TRANSPARENT,
+    FLAGS_NAMED: LEVEL_8,
+    FLAGS_SHARD: LEVEL_8,
 }
 """The feature level from which each setting exists."""
+FLAG_NAMES: Final = (READ_LEASES, *MEMORY_SETTINGS)
+"""The settings that a node's flags can give. Their order is stored, so add new ones at the end."""
 
 _DISKS_FULL: Final = b"disks-full"
 """An entry beside the settings that only the leader sets (`replica/space/room.py`)."""

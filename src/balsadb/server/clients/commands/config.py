@@ -17,7 +17,7 @@ from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.glob import Glob, is_literal
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError, Number
-from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, DERIVED, FLAGS_APPLIED, SETTING_LEVELS
+from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, DERIVED, HIDDEN, SETTING_LEVELS
 from balsadb.kv.state.memory_limits import DATABASE_SETTINGS, LIMIT, POLICY
 from balsadb.kv.store.databases import DATABASES
 from balsadb.replica.requests.refusals import FORMING
@@ -91,7 +91,7 @@ _LIVE: Final[Mapping[bytes, _Live]] = {
         lambda view, value: view.registry.tracking.limit(value),
     ),
 }
-_REPLICATED: Final = frozenset({EVENTS, *CLUSTER_SETTINGS} - {FLAGS_APPLIED})
+_REPLICATED: Final = frozenset({EVENTS, *CLUSTER_SETTINGS} - {*HIDDEN})
 """The cluster-wide settings, which CONFIG SET replicates through the log."""
 _TOO_MANY: Final = ErrorReply(b"ERR too many patterns in one CONFIG GET, at most %d" % GLOBS_MAX)
 _NO_FILE: Final = ErrorReply(b"ERR a node never writes its config file; change it, or the flags, and restart")
