@@ -286,10 +286,11 @@ def test_the_last_write_of_a_node_alone_is_restored(run, tmp_path):
     assert (status, "the 2 keys" in out, err) == (0, True, "")
 
 
-def test_entries_that_a_stopped_node_does_not_know_to_be_committed_are_named(run, node, tmp_path):
-    status, out, err = run("restore", node.path, *into(tmp_path / "d"))
-    assert (status, "the 2 keys" in out) == (0, True)
-    assert err.startswith("The last 1 of the log's entries with commands are left out")
+def test_one_node_of_several_is_restored_only_by_force_and_then_with_its_whole_log(run, node, tmp_path):
+    status, _, err = run("restore", node.path, *into(tmp_path / "d"))
+    assert (status, "--force" in err, (tmp_path / "d/META").exists()) == (2, True, False)
+    status, out, _ = run("restore", node.path, "--force", *into(tmp_path / "d"))
+    assert (status, "the 3 keys" in out) == (0, True)
     assert run("restore", node.path, "--at", "1970-01-01T00:00:01.002", *into(tmp_path / "e"))[2] == ""
 
 

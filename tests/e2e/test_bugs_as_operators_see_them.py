@@ -80,7 +80,8 @@ def test_two_nodes_that_differ_are_shown_and_the_trusted_one_wins(command, says)
         at(cluster, 1).append("drifts:2", SECRET)
         index = says(cluster, r"broken: the states differ since log entry (\d+).*--trust-node")[1]
         until(lambda: f"balsadb_disputed_index {index}.0\n" in page(cluster, 2, "/metrics"))
-        assert at(cluster, 2).get("drifts:2") == b"another"
+        with pytest.raises(redis.ResponseError, match="no majority agrees"):
+            at(cluster, 2).get("drifts:2")
         cluster.kill(2)
         cluster.settings["trust-node"] = 1
         cluster.start(2)

@@ -103,6 +103,13 @@ def test_a_node_that_lost_its_disk_or_was_removed_comes_back_under_a_new_id(node
     assert nodes.call(B, "GET", "key") == nodes.call(C, "GET", "key") == b"kept"
 
 
+def test_an_empty_node_with_another_peer_port_replaces_the_member_of_its_name(nodes):
+    nodes.kill(B, lose=True)
+    (nodes._peer_port,) = free_ports(1)
+    nodes.start(B)
+    nodes.wait_for({A: 1, B: 4, C: 3})
+
+
 def test_a_node_that_cant_use_its_directory_or_a_port_changes_no_member(nodes):
     nodes.kill(B)
     volume = (nodes.directory / B).rename(nodes.directory / "unmounted")

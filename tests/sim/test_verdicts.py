@@ -9,7 +9,7 @@ from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.messages import Append
 from balsadb.replica.applying.phase import Phase
 from balsadb.replica.recovery.appliers import VERDICTS_MAX
-from balsadb.replica.requests.refusals import DIVERGED
+from balsadb.replica.requests.refusals import DISPUTED, DIVERGED
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.bugs import DRIFTS, RAISES, Bugs, PlantedError
 from sim.lab.cluster import LabCluster
@@ -321,10 +321,13 @@ def test_without_an_agreeing_majority_nothing_is_replaced():
         assert lab.installs == 0
         assert lab.replica(good).repair.dispute.others == (bad,)
         assert lab.replica(bad).repair.dispute.others == (good,)
+        for node in good, bad:
+            assert lab.answers(lab.send(node, "b:0,")) == [DISPUTED.text.decode()]
         lab.restart(away)
         assert lab.all_have(b"a:%d," % bad, DRIFTS)
         lab.run(1_000)
         assert [lab.replica(node).repair.dispute for node in lab.servers] == [None] * 3
+        assert lab.answers(lab.send(good, "b:0,")) == [4]
 
 
 def test_a_copy_of_a_disputed_state_breaks_no_tie():

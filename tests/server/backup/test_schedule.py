@@ -19,7 +19,7 @@ from balsadb.storage.backup.listing import find_saved
 from balsadb.storage.backup.saved import Outcome
 from kit.waiting import until
 from server.http.test_server import ask
-from server.lone_node import lone_node
+from server.lone_node import lone_node, redis
 
 HOUR = 3_600_000
 
@@ -266,5 +266,28 @@ def test_a_node_puts_backups_into_its_directory(tmp_path, monkeypatch):
             metrics = (await ask(port, "/metrics"))[1]
             assert f'balsadb_backup_problem{{reason="{schedule.problem}"}} 1.0' in metrics
             assert node.unready() is None
+
+    asyncio.run(run())
+
+
+@pytest.mark.extra
+@pytest.mark.slow
+def test_bgsave_writes_a_backup_or_reports_its_failure(tmp_path):
+    (tmp_path / "backups").mkdir()
+
+    async def run():
+        async with lone_node(tmp_path / "data", backup_dir=str(tmp_path / "backups")) as node:
+            schedule = node._introspection.backup_schedule
+            for key in b"a", b"b":
+                await until(lambda: not schedule.busy, 120)
+                assert b"saving" in (await redis(node, b"SET %b 1" % key, b"BGSAVE SCHEDULE"))[1]
+                assert schedule.busy
+            await until(lambda: not schedule.busy, 120)
+            newest = max(find_saved(str(tmp_path / "backups")), key=lambda saved: saved.info.index)
+            assert newest.info.keys == 2
+            os.rename(tmp_path / "backups", tmp_path / "away")
+            await redis(node, b"BGSAVE")
+            await until(lambda: not schedule.busy, 120)
+            assert schedule.problem
 
     asyncio.run(run())

@@ -62,7 +62,7 @@ _server.command(
     1,
     "1.0.0",
     "admin noscript loading stale",
-    summary="Succeed without effect: a node compacts its log by itself",
+    summary="Take a checkpoint on this node, and compact its log",
     categories="admin dangerous",
     level=TRANSPARENT,
 )
@@ -71,7 +71,7 @@ _server.command(
     -1,
     "1.0.0",
     "admin noscript loading stale",
-    summary="Like SAVE",
+    summary="Write a backup to the `--backup-dir` of this node; an error without one",
     categories="admin dangerous",
 )
 _server.command(
@@ -79,7 +79,7 @@ _server.command(
     -1,
     "1.0.0",
     "admin noscript loading stale no_multi",
-    summary="Succeed without writing a file: writes are already durable; use `balsadb backup` for a copy",
+    summary="Return an error: writes are already durable; use `balsadb backup` for a copy",
     categories="admin dangerous",
 )
 _server.command(
@@ -87,7 +87,7 @@ _server.command(
     1,
     "1.0.0",
     "loading stale fast",
-    summary="Return the Unix time of the newest scheduled backup or SAVE, or else of this node's start",
+    summary="Return the Unix time of the newest backup in a `--backup-dir`, or else of this node's start",
     categories="admin dangerous",
     level=UNSHARED,
 )

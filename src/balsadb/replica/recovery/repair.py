@@ -26,7 +26,7 @@ from balsadb.replica.recovery.checksums import Checksums
 from balsadb.replica.recovery.gate import ApplyGate
 from balsadb.replica.recovery.incidents import Disputed, Diverged, Repairing, Unresolved
 from balsadb.replica.recovery.reports import Reports
-from balsadb.replica.requests.refusals import DIVERGED, REPAIRING, unresolved
+from balsadb.replica.requests.refusals import DISPUTED, DIVERGED, REPAIRING, unresolved
 
 URGENT_TICKS: Final = 5
 """Ticks between reports while this process may not apply entries."""
@@ -193,6 +193,8 @@ class Repair:
         refusal = None
         if self._gate.diverged or self.donor:
             refusal = DIVERGED if self._gate.diverged else REPAIRING
+        elif self.dispute is not None and not self.may_send_snapshots:
+            refusal = DISPUTED
         elif fault is not None and now_ms - self._failure[1] >= self._options.request_timeout_ms:
             refusal = unresolved(fault.index)
             if refusal != self.refusal:

@@ -62,6 +62,10 @@ DIVERGED: Final = ErrorReply(
     b"LOADING this node's data has diverged from the majority's and is being replaced; use another node",
     by_node=True,
 )
+DISPUTED: Final = ErrorReply(
+    b"CLUSTERDOWN the nodes' data differs, and no majority agrees; run balsadb doctor; nothing was done",
+    by_node=True,
+)
 REPAIRING: Final = ErrorReply(
     b"LOADING this node takes a snapshot from another one; use another node", by_node=True
 )

@@ -17,6 +17,7 @@ state, the subprocess writes partial backups, which count as failures here, so t
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
@@ -106,19 +107,29 @@ class BackupSchedule:
         self._busy_since_ms: Millis | None = None
         """When this node first saw that another member is taking a backup."""
         self._stall_seconds = min(max(every_ms, LIMIT_MS_MIN) / 1000, STALL_SECONDS_MAX)
-        self.age_limit_ms = max(2 * every_ms, LIMIT_MS_MIN)
-        """A backup is overdue once the cluster's newest one is older than this."""
         self._passed_on = 0
         """Number of scheduling checks in which this node has left a due backup to the preferred node."""
         self.problem = ""
         """Why the last backup or directory check failed; empty if it succeeded."""
         self.retention = ""
         """Why old backups could not be deleted; empty if they were."""
-        self.busy = False
+        self.requested = asyncio.Event()
+        """Set by BGSAVE: take a backup now, whatever the schedule and the other members say."""
+        self._is_making = False
         self.made = self.failed = 0
         self.newest_bytes = 0
         self.took_ms = -1
         """How long the last backup took; -1 before the first."""
+
+    @property
+    def age_limit_ms(self) -> Millis:
+        """A backup is overdue once the cluster's newest one is older than this."""
+        return max(2 * self._every_ms, LIMIT_MS_MIN)
+
+    @property
+    def busy(self) -> bool:
+        """True while a backup is requested or being taken."""
+        return self._is_making or self.requested.is_set()
 
     @property
     def age_ms(self) -> Millis:
@@ -144,7 +155,8 @@ class BackupSchedule:
             except Exception as error:
                 event_log.unexpected("a backup failed and is tried again", error)
                 self._note(f"unexpected {type(error).__name__}")
-            await asyncio.sleep(self.pause_seconds())
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self.requested.wait(), self.pause_seconds())
 
     def pause_seconds(self) -> float:
         """Return the delay until the next scheduling check, capped by the time until a backup is due."""
@@ -161,11 +173,17 @@ class BackupSchedule:
         self._backoff_ms = PROBLEM_MS
 
     async def look(self) -> None:
-        """Take a backup if one is due and this node is the one to take it."""
-        status = self._status()
+        """Take a backup if one is requested, or if one is due and this node is the one to take it."""
+        status, is_requested = self._status(), self.requested.is_set()
+        self.requested.clear()
         if not status.ready or not status.cluster_id:
+            if is_requested:
+                raise Unavailable(f"BGSAVE found this node not ready: {status.unready}")
             return
         cluster = status.cluster_id[:8]
+        if is_requested:
+            await self._make(cluster, status.id)
+            return
         if self._check_at_ms is not None and self._check_at_ms <= self._clock.monotonic_ms():
             await self._check(cluster, status.id)
         if not self._is_due():
@@ -212,16 +230,16 @@ class BackupSchedule:
         self._check_at_ms, self.problem = None, ""
 
     async def _make(self, cluster: str, node: NodeId) -> None:
-        self.busy = True
+        self._is_making = True
         began_ms = self._clock.monotonic_ms()
         try:
             async with self._backups.copy() as copy:
                 where = self._directory, cluster, str(self._keep), str(node), str(self._every_ms)
                 saved = await self._process("save", copy.path, *where, login=self._backups.login_at_shards())
         finally:
-            self.busy = False
+            self._is_making = False
         self._made_at_ms, self._known_ms, self.newest_bytes = began_ms, saved.newest_ms, saved.length
-        self.made, self._backoff_ms = self.made + 1, FIRST_PROBLEM_MS
+        self.made, self._backoff_ms, self.problem = self.made + 1, FIRST_PROBLEM_MS, ""
         took_ms = self.took_ms = self._clock.monotonic_ms() - began_ms
         event_log.say("backup", file=saved.path, index=saved.index, bytes=saved.length, took_ms=took_ms)
         if saved.retention and saved.retention != self.retention:

@@ -137,13 +137,13 @@ class Discovery:
     async def claim(self, trust: PeerTrust) -> tuple[NodeId, str]:
         """Have a new id added at this node's address; return it and the client address of a member.
 
-        A former member at this address is removed first. The id is added before the node uses it, since
-        several new nodes may choose the same one.
+        A former member with this name or address is removed first. The id is added before the node uses it,
+        since several new nodes may choose the same one.
         """
         config, claimed = self._config, set[NodeId]()
         while True:
             view = await self.find()
-            there = view.members.get(config.peer_address)
+            there = view.members.get(config.peer_address) or self._namesake(view)
             if there is not None and there in claimed:
                 return there, view.server
             if not view.serves:
@@ -158,6 +158,12 @@ class Discovery:
             else:
                 await self._replace(view, there)
             await asyncio.sleep(NEWCOMER_PAUSE_SECONDS if self._is_newcomer else PAUSE_SECONDS)
+
+    def _namesake(self, view: View) -> NodeId | None:
+        """Return the voter with this node's name and another peer port, if any."""
+        name = self._config.name if self._config.shard is None else None
+        found = (node for at, node in view.members.items() if parse_address(at)[0] == name)
+        return next((node for node in found if node in view.voters), None)
 
     def _choose_id(self, view: View) -> NodeId:
         config = self._config

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from balsadb.kv.protocol.features import TYPES
 from balsadb.replica.replica import Replica
+from balsadb.replica.requests.refusals import DISPUTED
 from balsadb.shards.reports import ABANDONED_REASON, HOME_REPLACED_REASON
 
 BUSY_READY_MS = 60_000
@@ -22,6 +23,8 @@ def why_unready(replica: Replica, now_ms: int) -> str | None:
         return "this node has diverged from the majority and takes a snapshot"
     if replica.repair.refusal is not None and (fault := replica.gate.fault) is not None:
         return f"log entry {fault.index} has failed on this node"
+    if replica.repair.refusal is DISPUTED:
+        return "the nodes' data differs, and no majority agrees"
     if replica.loading:
         return "the log is being replayed"
     if replica.view.id not in replica.configuration.everyone():

@@ -171,6 +171,9 @@ class FakeNode:
     def take_snapshot(self) -> None:
         self.snapshots += 1
 
+    def take_backup(self) -> bool:
+        return False
+
     def wall_ms(self) -> int:
         return 1_700_000_123_456
 

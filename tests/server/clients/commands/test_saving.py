@@ -8,26 +8,25 @@ from balsadb.kv.protocol.features import ROBUST
 from kv.conftest import Fed
 
 
-def test_they_answer_as_redis_does(ask):
-    assert ask("SAVE") == "+OK"
+@pytest.mark.parametrize("command", ["SAVE", "BGSAVE", "BGSAVE SCHEDULE"])
+def test_a_save_that_writes_no_file_fails(ask, command):
+    before = ask("LASTSAVE")
+    assert "`balsadb backup`" in ask(*command.split())
+    assert ask("LASTSAVE") == before
+
+
+def test_they_answer_as_redis_does(ask, node):
+    node.take_backup = lambda: True
     assert ask("BGSAVE") == ask("BGSAVE", "schedule") == "+Background saving started"
-    assert ask("BGREWRITEAOF") == "+Background append only file rewriting started"
     assert ask("BGSAVE", "x") == "-ERR syntax error"
     assert ask("SAVE", "x") == "-ERR wrong number of arguments for 'save' command"
+    node.figures = lambda: {"backups": "working"}
+    assert ask("BGSAVE") == "-ERR Background save already in progress"
+    assert ask("BGSAVE", "SCHEDULE") == "+Background saving scheduled"
 
 
-@pytest.mark.parametrize("command", ["SAVE", "BGSAVE"])
-def test_a_script_that_waits_for_lastsave_to_change_ends(ask, node, command):
-    now_ms, started = node.wall_ms(), ask("LASTSAVE")
-    node.figures = lambda: {"backup_age_ms": node.wall_ms() - 1000 * started}
-    ask(command)
-    assert ask("LASTSAVE") == now_ms // 1000 > started
-    for _ in range(3):  # within the same second
-        ask(command)
-    assert ask("LASTSAVE") == now_ms // 1000
-    node.wall_ms = lambda: now_ms + 5_000
-    assert ask("LASTSAVE") == now_ms // 1000 + 1
-    assert b"rdb_last_save_time:%d\r\n" % started in ask("INFO", "persistence"), "that is about backups"
+def test_bgrewriteaof_compacts_the_log(ask, node):
+    assert (ask("BGREWRITEAOF"), node.snapshots) == ("+Background append only file rewriting started", 1)
 
 
 def test_scripts_at_level_4_do_not_know_the_new_name():

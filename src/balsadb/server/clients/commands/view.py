@@ -290,6 +290,10 @@ class NodeView(Protocol):
         """Start a checkpoint soon, and then compact the log up to it."""
         ...
 
+    def take_backup(self) -> bool:
+        """Start a backup soon. Return False if this node has no place for backups."""
+        ...
+
     def wall_ms(self) -> Millis:
         """Return the wall clock in milliseconds since the Unix epoch."""
         ...

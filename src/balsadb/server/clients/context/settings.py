@@ -78,8 +78,6 @@ class Settings:
         self._values: dict[bytes, bytes] = {
             name: default_of(setting) for name, setting in WITHOUT_EFFECT.items()
         }
-        self.saved_s = 0
-        """The Unix time of the latest SAVE or BGSAVE, which have no effect either."""
 
     def shown(self) -> dict[bytes, bytes]:
         """Return all values by setting name, including the old names in `ALIASES`."""
