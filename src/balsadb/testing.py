@@ -169,7 +169,16 @@ class LocalCluster:
             ports = self._ports_of_directory(nodes, base_port) or _choose_ports(nodes, base_port, host)
             self.nodes = {i: self._describe(i, host, *ports[i - 1]) for i in range(1, nodes + 1)}
             self._cluster_text = ",".join(f"{n.id}={n.peer_address}" for n in self.nodes.values())
-            self.password_file = self._write_password(password)
+            named = {
+                key.replace("_", "-")
+                for table in (self.settings, *self.node_settings.values())
+                for key in table
+            }
+            if "tls-ca" in named and not named & {"peer-secret-file", "peer-tls-cert", "certs", "insecure"}:
+                self.settings["peer-secret-file"] = str(
+                    self._write_secret("peer-secret", os.urandom(32).hex()).resolve()
+                )
+            self.password_file = None if password is None else self._write_secret("password", password)
         except OSError as error:
             raise UsageError(f"{self.directory}: {error.strerror or error}") from None
 
@@ -404,13 +413,11 @@ class LocalCluster:
             raise UsageError(f"{self.directory} holds a cluster at base port {ports[0][0]}, not {base_port}")
         return [(client, peer, http) for client, peer, http in ports]
 
-    def _write_password(self, password: str | None) -> Path | None:
-        if password is None:
-            return None
-        path = self.directory / "password"
+    def _write_secret(self, name: str, secret: str) -> Path:
+        path = self.directory / name
         path.unlink(missing_ok=True)
         with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w", encoding="utf-8") as file:
-            file.write(password + "\n")
+            file.write(secret + "\n")
         return path
 
     def _write_config(self, node: LocalNode) -> None:

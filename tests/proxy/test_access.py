@@ -72,7 +72,7 @@ def test_it_speaks_tls_to_the_cluster(certificates):
     with LocalCluster(
         nodes=1, settings=server_settings(certificates), tls=client_tls(certificates)
     ) as cluster:
-        with local_proxy(cluster.servers, *flags) as proxy, Wire(proxy.port) as wire:
+        with local_proxy(cluster.servers, *flags, "--insecure") as proxy, Wire(proxy.port) as wire:
             assert wire.ask_all("SET k v", "GET k") == [OK, b"$1\r\nv\r\n"]
         with local_proxy(cluster.servers, "--timeout", "1") as proxy, Wire(proxy.port) as wire:
             assert b"TLS" in wire.ask("GET k")

@@ -236,7 +236,7 @@ def test_the_members_are_learned_for_a_user_who_may_not_ask_for_them():
 def test_tls_files_are_read_again_and_sighup_does_not_end_the_proxy(certificates, tmp_path):
     tls, trusted = client_tls(certificates), tmp_path / "trusted.pem"
     shutil.copy(tls.cert, trusted)  # it has not signed the node's certificate
-    flags = f"--tls-ca={trusted}", f"--tls-cert={tls.cert}", f"--tls-key={tls.key}"
+    flags = f"--tls-ca={trusted}", f"--tls-cert={tls.cert}", f"--tls-key={tls.key}", "--insecure"
     with (
         LocalCluster(nodes=1, settings=server_settings(certificates), tls=tls) as cluster,
         local_proxy(cluster.servers, *flags) as proxy,

@@ -4,8 +4,8 @@ from math import inf
 
 import pytest
 
+from balsadb.proxy.config import ProxyConfig
 from balsadb.proxy.policy import DEPARTED_SECONDS
-from balsadb.proxy.server import ProxyConfig
 from balsadb.proxy.upstreams import OWN_SECONDS
 from proxy.model_proxy import TIMEOUT, ModelProxy
 

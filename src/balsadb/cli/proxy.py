@@ -52,7 +52,7 @@ def proxy(
         typer.Option(
             "--insecure",
             envvar="BALSADB_PROXY_INSECURE",
-            help="Listen beyond loopback although the cluster asks for no password.",
+            help="Trust whoever connects: listen beyond loopback without a password, and lend --tls-cert.",
         ),
     ] = False,
     for_workers: Annotated[
@@ -81,8 +81,8 @@ def proxy(
     balsadb proxy --servers db1:7001,db2:7001,db3:7001
     balsadb proxy --servers db1:7001 --listen /run/balsadb-proxy/redis.sock
     """
+    from balsadb.proxy.config import ProxyConfig
     from balsadb.proxy.process import run
-    from balsadb.proxy.server import ProxyConfig
 
     target = find_target(servers)
     if target.password is not None or target.database:

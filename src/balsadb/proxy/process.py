@@ -7,7 +7,8 @@ import contextlib
 import os
 import signal
 
-from balsadb.proxy.server import SPARE_FILES, Proxy, ProxyConfig
+from balsadb.proxy.config import ProxyConfig
+from balsadb.proxy.server import SPARE_FILES, Proxy
 from balsadb.server.runtime import descriptors
 from balsadb.server.telemetry import systemd
 from balsadb.server.telemetry.event_log import event_log

@@ -11,7 +11,6 @@ import resource
 import select
 import socket
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from math import inf
 from ssl import SSLContext
@@ -22,16 +21,16 @@ from balsadb.client.core.call import Address, Call
 from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
 from balsadb.client.transport.aio_sockets import AsyncSockets
-from balsadb.errors import ClientError, UsageError
+from balsadb.errors import UsageError
+from balsadb.proxy import protection
 from balsadb.proxy.client import DRAIN_SECONDS, ProxyClient
 from balsadb.proxy.clients import Clients
-from balsadb.proxy.probe import PROBE_SECONDS, probe
+from balsadb.proxy.config import ProxyConfig
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.server import sockets
-from balsadb.server.runtime import descriptors
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.reloading import Reloaded
-from balsadb.util.address import format_address, format_addresses, is_loopback, parse_address
+from balsadb.util.address import format_address, format_addresses, parse_address
 
 INPUT_BYTES_MAX: Final = 64 * 1024 * 1024
 """The proxy stops reading from a client that has this much input waiting."""
@@ -61,34 +60,13 @@ SPARE_FILES: Final = 128
 """File descriptors reserved for shared connections, HTTP and the event loop."""
 
 
-@dataclass(frozen=True)
-class ProxyConfig:
-    """The settings of `balsadb proxy`."""
-
-    servers: list[Address]
-    listen: str
-    """HOST:PORT, or the path of a Unix socket."""
-    http_listen: str | None = None
-    tls: TlsSetting = None
-    timeout: float = inf
-    max_clients: int = descriptors.CLIENTS_WANTED
-    insecure: bool = False
-    for_workers: bool = False
-    resend_guard: bool = True
-
-    @property
-    def socket_path(self) -> str | None:
-        """The path of the Unix socket; None for TCP."""
-        return self.listen if os.sep in self.listen else None
-
-
 class Proxy:
     """A running proxy; an asynchronous context manager."""
 
     def __init__(self, config: ProxyConfig) -> None:
         self.config = config
         self.loop = asyncio.get_running_loop()
-        self._tls = _watch_files(config.tls)
+        self._tls = _watch_files(config.presented_tls)
         self.upstreams = Upstreams(
             config.servers,
             inf if config.for_workers else config.timeout,
@@ -125,7 +103,7 @@ class Proxy:
     async def __aenter__(self) -> Proxy:
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_callback(self._drain)
-            await self._check_protection()
+            await protection.check(self.config, self.upstreams)
             stack.callback((await self._listen(stack)).close)
             stack.callback(self.loop.create_task(self._sweep()).cancel)
             self._stack = stack.pop_all()
@@ -133,28 +111,6 @@ class Proxy:
 
     async def __aexit__(self, *_: object) -> None:
         await self._stack.aclose()
-
-    async def _check_protection(self) -> None:
-        """Raise UsageError if other machines could use the cluster through this proxy without a password."""
-        config = self.config
-        if config.socket_path is not None or is_loopback([parse_address(config.listen, "--listen")]):
-            return
-        if config.insecure:
-            event_log.caution("--insecure: any program that reaches this proxy is accepted as a client")
-            return
-        while True:
-            try:
-                if (await probe(self.upstreams, config.servers)).needs_password:
-                    return
-            except ClientError as error:
-                event_log.say("waiting", "warning", reason=f"can't tell if a password is needed: {error}")
-                await asyncio.sleep(PROBE_SECONDS)
-                continue
-            raise UsageError(
-                f"--listen {config.listen} is open to other machines, and any of them can read and change "
-                "everything, since the cluster asks for no password; give its nodes --password-file. "
-                "If only clients can reach this network: --insecure"
-            )
 
     async def _listen(self, stack: contextlib.AsyncExitStack) -> asyncio.AbstractServer:
         listen, path = self.config.listen, self.config.socket_path

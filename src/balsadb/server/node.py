@@ -15,6 +15,7 @@ from types import TracebackType
 from typing import Self
 
 from balsadb.errors import UsageError
+from balsadb.kv.protocol.features import LEVEL_8
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.replica.replica import Replica
@@ -198,6 +199,7 @@ class Node:
         stack.push_async_callback(_end, loop.create_task(removing, name="abandoned-state"))
         trust = self.credentials.trust
         view = self.replica.view
+        trust.is_upgraded = lambda: self.level >= LEVEL_8
         self._peers = Peers(
             self._driver, self._admission, self._book, receiver, trust, lambda: view.shards.map
         )
@@ -484,6 +486,12 @@ class Node:
         """Make a durable checkpoint soon."""
         self.replica.take_snapshot()
         self._driver.wake()
+
+    def take_backup(self) -> bool:
+        """Start a backup soon, if this node takes scheduled ones."""
+        if (schedule := self._introspection.backup_schedule) is not None:
+            schedule.requested.set()
+        return schedule is not None
 
     def keys(self) -> Iterable[bytes]:
         """Iterate over the keys of the applied state."""

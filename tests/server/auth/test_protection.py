@@ -35,7 +35,7 @@ def test_on_this_machine_alone_nothing_is_asked_for(capsys):
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "[::]", "10.0.0.1", "db1", "127.example.com", "[fe80::1]"])
 def test_a_client_port_beyond_this_machine_needs_tls_or_a_password(host):
-    with pytest.raises(UsageError, match=r"--listen .* is open .* --tls-cert, .* --password-file"):
+    with pytest.raises(UsageError, match=r"--listen .* is open .* --password-file .* --tls-ca"):
         check(listen=f"{host}:7001")
 
 
@@ -56,9 +56,26 @@ def test_with_certificates_of_clients_and_a_way_to_know_peers_it_starts(peers, c
     assert capsys.readouterr().err == ""
 
 
-def test_tls_without_client_authentication_gets_a_warning(capsys):
-    check(**EVERYWHERE, **TLS, **PEER_TLS)
-    assert "encrypted, but any client can read and change everything" in capsys.readouterr().err
+@pytest.mark.parametrize("tls", [TLS, {**MUTUAL_TLS, "tls_client_cert": "optional"}])
+@pytest.mark.parametrize("flag", ["listen", "sentinel_listen"])
+def test_encryption_is_no_authentication(tls, flag):
+    with pytest.raises(UsageError, match="any of them can read and change everything"):
+        check(**{flag: "0.0.0.0:7001"}, **tls)
+
+
+@pytest.mark.parametrize(
+    "others", [{"cluster": {1: "[::1]:8001", 2: "[::1]:8002"}}, {"join": "[::1]:7002"}, {"shards": ("b",)}]
+)
+def test_where_clients_need_a_certificate_peers_on_loopback_need_credentials(others):
+    with pytest.raises(UsageError, match=r"every user of this machine .* --peer-secret-file"):
+        check(**MUTUAL_TLS, **others, password_file="p")
+    check(**MUTUAL_TLS, **others, peer_secret_file="s")
+    check(**others, password_file="p")
+
+
+def test_an_optional_peer_certificate_does_not_stand_for_the_password():
+    with pytest.raises(UsageError, match="every user of this machine"):
+        check(**PEER_TLS, tls_optional=True, password_file="p")
 
 
 def test_insecure_is_said_once_at_every_start(capsys):

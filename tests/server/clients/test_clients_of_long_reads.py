@@ -16,7 +16,8 @@ import balsadb.redis.asyncio
 from balsadb.client import BlockingClerk, Clerk, ClerkOptions
 from balsadb.errors import NotApplied
 from balsadb.kv.apply.runners import READS
-from balsadb.proxy.server import Proxy, ProxyConfig
+from balsadb.proxy.config import ProxyConfig
+from balsadb.proxy.server import Proxy
 from balsadb.server.clients.net import in_process
 from balsadb.util.address import parse_address
 from kit.waiting import until

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import os
 import re
+import secrets
 import time
+from collections.abc import Callable
 from typing import Final
 
+from balsadb.server.auth import protection
 from balsadb.server.auth.default_user import Passwords
 from balsadb.server.config import SETTINGS, ServeConfig
 from balsadb.server.peers.client_ports import ClientPorts
-from balsadb.server.peers.trust import PeerTrust, Secrets
+from balsadb.server.peers.trust import ImplicitSecrets, PeerTrust, Secrets
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.certificates import Certificates, Files
 from balsadb.server.tls.expiry import Expiry
@@ -29,7 +32,7 @@ class Credentials:
         """Load the files. Raises UsageError."""
         self.passwords = Passwords.of(config)
         self.certificates = make_certificates(config)
-        self.trust = _make_trust(config)
+        self.trust = _make_trust(config, self._valid)
         self.client_ports = ClientPorts(self._valid, self.certificates)
         self.expiry = Expiry({"client": self.certificates, "peer": self.trust.certificates}, time.time)
 
@@ -72,7 +75,12 @@ def make_certificates(config: ServeConfig, client_certificates: str | None = Non
     return Certificates.of_clients(files, asked, host, config.tls_optional)
 
 
-def _make_trust(config: ServeConfig) -> PeerTrust:
+def _make_trust(config: ServeConfig, passwords: Callable[[], tuple[bytes, ...]]) -> PeerTrust:
+    if protection.guards_peer_port(config):
+        unknown = (secrets.token_bytes(),)
+        return PeerTrust(
+            None, ImplicitSecrets((lambda: unknown) if protection.demands_certificates(config) else passwords)
+        )
     certificates = shared = None
     if config.peer_tls_cert is not None and config.peer_tls_key is not None:
         files = Files(config.peer_tls_cert, config.peer_tls_key, config.peer_tls_ca, "--peer-tls")

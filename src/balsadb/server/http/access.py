@@ -24,8 +24,8 @@ class Access:
         """`logins` checks passwords; if it is None, no password is needed.
 
         `is_open` means that the port is on loopback or was opened with `--insecure`. Otherwise a caller needs
-        a login or a client certificate, because backups and commands expose the whole database. If the client
-        port requires both a password and a certificate, so does the HTTP port.
+        a login or a client certificate, because backups and commands expose the whole database. Whatever the
+        client port requires, the HTTP port requires too.
         """
         self.logins = logins
         self._open = is_open
@@ -36,18 +36,9 @@ class Access:
         """Tell whether clients have to log in."""
         return self.logins is not None and not self.logins.accounts.open
 
-    def knows(self, request: web.Request) -> bool:
-        """Tell whether the caller may read data, assuming that any required password was checked."""
-        return self._open or _has_certificate(request) or (self.asks and not self._needs_certificate)
-
     def trusts(self, request: web.Request) -> bool:
-        """Tell whether the caller may also write data, assuming that any required password was checked.
-
-        If clients authenticate only by certificate, a writer needs a certificate even on loopback.
-        """
-        if self._needs_certificate and not self.asks:
-            return _has_certificate(request)
-        return self.knows(request)
+        """Tell whether the caller may have data, assuming that any required password was checked."""
+        return _has_certificate(request) or (not self._needs_certificate and (self._open or self.asks))
 
     async def log_in(self, request: web.Request, argv: Sequence[bytes]) -> Callable[[], ErrorReply | None]:
         """Authenticate the caller, and return a permission check for `argv` that can be repeated later.

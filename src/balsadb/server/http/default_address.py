@@ -26,8 +26,6 @@ SPARE_PORTS: Final = 3
 def candidates(config: ServeConfig, members: Iterable[Member]) -> Iterator[str]:
     """Yield the addresses on which to try to open the HTTP port, the preferred one first."""
     host = _host(config)
-    if host is None:
-        return
     usual = parse_address(config.listen)[1] + ABOVE_CLIENTS
     # Skip the default port if it is any member's client or peer port: a member that is down now may run on
     # this machine and need its port again.
@@ -39,15 +37,11 @@ def candidates(config: ServeConfig, members: Iterable[Member]) -> Iterator[str]:
             yield format_address(host, _spare_port())
 
 
-def _host(config: ServeConfig) -> str | None:
-    """Return a host on which the HTTP port is no less protected than the client port, or None."""
-    host, _ = parse_address(config.listen)
-    if protection.is_exposed(config.listen):
-        # Without client authentication only a firewall protects the node, and its rules may not cover the
-        # HTTP port. So listen on loopback then.
-        return host if protection.knows_clients(config) else "127.0.0.1"
-    # On loopback the HTTP port has no TLS, so it stays closed if clients must present a certificate.
-    return None if protection.demands_certificates(config) else host
+def _host(config: ServeConfig) -> str:
+    """Return a host on which the HTTP port is no less protected than the client port."""
+    if protection.is_exposed(config.listen) and not protection.knows_clients(config):
+        return "127.0.0.1"  # only a firewall protects the node, and its rules may not cover the HTTP port
+    return parse_address(config.listen)[0]
 
 
 def _spare_port() -> int:

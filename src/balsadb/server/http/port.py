@@ -7,6 +7,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from msgspec.structs import replace
+
 from balsadb.errors import UsageError
 from balsadb.server.auth import protection
 from balsadb.server.auth.credentials import make_certificates
@@ -64,11 +66,11 @@ class HttpPort:
             "--http-listen", address, other_hosts(config), authenticates=protection.knows_clients(config)
         )
         port = parse_address(address)[1]
-        exposed = protection.is_exposed(address)
+        exposed, needs_certificate = protection.is_exposed(address), protection.demands_certificates(config)
         access = Access(
             self.logins,
             is_open=not exposed or (config.insecure and not protection.knows_clients(config)),
-            needs_certificate=protection.demands_certificates(config),
+            needs_certificate=needs_certificate,
         )
         console = None
         if config.dashboard_commands != "no":
@@ -80,6 +82,10 @@ class HttpPort:
         # With an explicit --http-listen, client certificates are not required, so that metrics can be scraped
         # without one. The default HTTP port has the same certificate requirement as the client port.
         asked = None if config.http_listen == AUTO else "optional" if config.tls_ca else "no"
-        certificates = make_certificates(config, asked) if exposed else None
+        if exposed:
+            certificates = make_certificates(config, asked)
+        else:  # TLS is only for those who have to show a certificate
+            optional = replace(config, tls_optional=True)
+            certificates = make_certificates(optional, "optional") if needs_certificate else None
         runner = await http.start(app, host, port, HTTP_CONNECTIONS_MAX, certificates)
         stack.push_async_callback(http.stop, runner)

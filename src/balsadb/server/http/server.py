@@ -260,8 +260,8 @@ async def _backup(request: web.Request) -> web.StreamResponse:
     refuse = await access.log_in(request, BACKUP)
     if (refusal := refuse()) is not None:
         return refuse_caller(refusal)
-    if not access.knows(request):
-        reason = "backups go beyond this machine only to those who show a certificate (--tls-cert, --tls-ca)"
+    if not access.trusts(request):
+        reason = "at this port, backups go only to those who show a certificate (--tls-cert, --tls-ca)"
         return web.Response(text=reason, status=403)
     return await _send(request, request.app[_BACKUPS].stream(request.query.get("shard", "")), refuse, {})
 

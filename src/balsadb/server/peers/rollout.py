@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsadb.errors import StorageError
-from balsadb.server.peers.trust import PeerTrust
+from balsadb.server.peers.trust import PeerTrust, Secrets
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory import peer_plaintext
@@ -17,7 +17,7 @@ def turn_on_peer_tls(trust: PeerTrust, directory: DataDirectory, files: Files) -
     These must prove the shared secret. Raises StorageError.
     """
     if trust.certificates is None or trust.secrets is None:
-        peer_plaintext.allow(directory.path, files, trust.secrets is not None)
+        peer_plaintext.allow(directory.path, files, isinstance(trust.secrets, Secrets))
         return
     if not peer_plaintext.is_allowed(directory.path, files):
         return

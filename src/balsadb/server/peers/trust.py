@@ -6,6 +6,8 @@ There are two methods. Either is sufficient; if both are configured, a peer must
   alternative names must include the node's id as a URI, such as `balsadb://node/3`.
 * **A shared secret**, which both prove to know without revealing it (`wire/proof.py`).
 
+If neither is configured, a password that clients need is the secret (`ImplicitSecrets`).
+
 TLS is turned on node by node. So a node that gets its first certificate also talks to peers that only prove
 the secret, until it has reached every member with TLS. From then on it does so only with `--tls-optional`.
 
@@ -71,9 +73,9 @@ class Secrets:
         )
 
     @property
-    def own(self) -> bytes:
-        """The secret with which this node authenticates."""
-        return self._secrets.now[0]
+    def own(self) -> tuple[bytes, ...]:
+        """The secrets with which this node authenticates."""
+        return self._secrets.now[:1]
 
     @property
     def believed(self) -> tuple[bytes, ...]:
@@ -83,6 +85,26 @@ class Secrets:
     def reload(self) -> None:
         """Reread the file of shared secrets."""
         self._secrets.reload()
+
+
+class ImplicitSecrets:
+    """Secrets that guard a peer port on loopback, for which the settings name none.
+
+    A node proves all of them, since either line of a password file may be the one that a peer lacks.
+    """
+
+    def __init__(self, read: Callable[[], tuple[bytes, ...]]) -> None:
+        self._read = read
+
+    @property
+    def own(self) -> tuple[bytes, ...]:
+        """The secrets with which this node authenticates, and which it accepts."""
+        return self._read()
+
+    believed = own
+
+    def reload(self) -> None:
+        """Do nothing: the passwords follow their own file."""
 
 
 def _read_secrets(path: str) -> tuple[bytes, ...]:
@@ -112,13 +134,22 @@ def _spellings(secret: bytes) -> tuple[bytes, bytes]:
 class PeerTrust:
     """The credentials that this node presents to other servers and requires of them."""
 
-    def __init__(self, certificates: Certificates | None = None, secrets: Secrets | None = None) -> None:
+    def __init__(
+        self, certificates: Certificates | None = None, secrets: Secrets | ImplicitSecrets | None = None
+    ) -> None:
         """Without `certificates` and `secrets`, peers are not authenticated: for private networks only."""
         self.certificates = certificates
         self.secrets = secrets
         self.refusals: Counter[str] = Counter()
         """Number of failed peer authentications, by cause: tls, identity or secret."""
         self._on_turned_on: Callable[[], None] | None = None
+        self.is_upgraded: Callable[[], bool] = lambda: False
+        """Tells whether the cluster is known to be at feature level 8."""
+
+    @property
+    def needs_proof(self) -> bool:
+        """Tell whether a peer must prove a secret. Nodes below feature level 8 know no implicit ones."""
+        return isinstance(self.secrets, Secrets) or (self.secrets is not None and self.is_upgraded())
 
     def turn_on(self, done: Callable[[], None]) -> None:
         """Accept peers without TLS until `turned_on`, which calls `done`."""
@@ -185,11 +216,10 @@ class Introduction:
 
     def __init__(self, trust: PeerTrust, hello: Hello) -> None:
         self._trust = trust
-        self._secret: bytes | None = None
+        self._secrets = () if trust.secrets is None else trust.secrets.own
         self._nonce: bytes | None = None
         """The listener's nonce, once its challenge has arrived."""
-        if trust.secrets is not None:
-            self._secret = trust.secrets.own
+        if self._secrets:
             nonce = secrets.token_bytes(NONCE_BYTES)
             hello = msgspec.structs.replace(hello, authentication=SHARED_SECRET, nonce=nonce)
         self.hello = hello
@@ -200,13 +230,13 @@ class Introduction:
         Raises Untrusted if the other side fails to authenticate, and ProtocolError on an unexpected frame.
         """
         if isinstance(greeting, Challenge) and self._nonce is None:
-            if self._secret is None:
+            if not self._secrets:
                 raise self._untrusted("it asks for the proof of a shared secret (--peer-secret-file)")
             self._nonce = greeting.nonce
-            return Proof(caller_proof(self._secret, self.hello, greeting.nonce))
+            return Proof(b"".join(caller_proof(one, self.hello, greeting.nonce) for one in self._secrets))
         if not isinstance(greeting, Welcome | Refused):
             raise ProtocolError("the answer to a hello is no welcome")
-        if self._secret is None or self._is_proved(greeting):
+        if not self._trust.needs_proof or self._is_proved(greeting):
             return greeting
         if isinstance(greeting, Refused):
             # Don't act on an unauthenticated refusal: an attacker could claim that we were removed.
@@ -214,9 +244,10 @@ class Introduction:
         raise self._untrusted("it does not prove that it knows the shared secret (--peer-secret-file)")
 
     def _is_proved(self, answer: Welcome | Refused) -> bool:
-        if self._secret is None or self._nonce is None:
-            return False
-        return equal(answer.proof, answer_proof(self._secret, self.hello, self._nonce, answer))
+        nonce = self._nonce
+        return nonce is not None and any(
+            equal(answer.proof, answer_proof(secret, self.hello, nonce, answer)) for secret in self._secrets
+        )
 
     def _untrusted(self, sentence: str) -> Untrusted:
         self._trust.refusals["secret"] += 1
@@ -257,25 +288,29 @@ class Reception:
         problem = self._trust.objection(hello.node_id, self._certificate)
         if problem is not None:
             return self._refuse("identity", hello, problem)
-        if self._trust.secrets is None:
+        if self._trust.secrets and hello.authentication == SHARED_SECRET and len(hello.nonce) == NONCE_BYTES:
+            self._nonce = secrets.token_bytes(NONCE_BYTES)
+            return Challenge(self._nonce)
+        if not self._trust.needs_proof:
             return self._answer(hello)
-        if hello.authentication != SHARED_SECRET or len(hello.nonce) != NONCE_BYTES:
-            return self._refuse(
-                "secret", hello, "a proof of the shared secret is needed (--peer-secret-file)"
-            )
-        self._nonce = secrets.token_bytes(NONCE_BYTES)
-        return Challenge(self._nonce)
+        return self._refuse("secret", hello, "a proof of the shared secret is needed (--peer-secret-file)")
 
     def _examine(self, hello: Hello, proof: Proof, nonce: bytes) -> Welcome | Refused:
         assert self._trust.secrets is not None
         for secret in chain.from_iterable(map(_spellings, self._trust.secrets.believed)):
-            if equal(proof.proof, caller_proof(secret, hello, nonce)):
+            right = caller_proof(secret, hello, nonce)
+            if equal(proof.proof[: len(right)], right) or equal(proof.proof[len(right) :], right):
                 answer = self._answer(hello)
                 if isinstance(answer, Refused):
                     answer = answer.cut()
                 sealed = answer_proof(secret, hello, nonce, answer)
                 return msgspec.structs.replace(answer, proof=sealed)
-        return self._refuse("secret", hello, "the two nodes have different shared secrets")
+        what = (
+            "shared secrets"
+            if isinstance(self._trust.secrets, Secrets)
+            else "passwords, or need a shared secret"
+        )
+        return self._refuse("secret", hello, f"the two nodes have different {what}")
 
     def _refuse(self, kind: str, hello: Hello, problem: str) -> Refused:
         self._trust.refusals[kind] += 1

@@ -306,7 +306,7 @@ def dashboard_url(http_address: str, client_address: str, client_port: int, has_
     if not http_address:
         return ""
     (host, port), advertised = parse_address(http_address), parse_address(client_address)
-    if is_loopback([(host, port)]):  # on loopback the HTTP port has no TLS
+    if is_loopback([(host, port)]):  # on loopback the HTTP port needs no TLS
         return f"http://{http_address}/" if is_loopback([advertised]) else ""
     with contextlib.suppress(ValueError):
         if ipaddress.ip_address(host).is_unspecified:

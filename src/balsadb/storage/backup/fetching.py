@@ -120,8 +120,8 @@ class Fetcher:
 
     def _receive(self, host: str, port: int, work: str, shard: str) -> None:
         """Receive the files of a snapshot into `work`, and verify them."""
-        # Servers use TLS on their HTTP port only if it is not bound to a loopback address.
-        if self.tls is None or is_loopback([(host, port)]):
+        # On loopback, an HTTP port speaks TLS only if clients must show a certificate.
+        if self.tls is None or (is_loopback([(host, port)]) and not is_spoken_at(host, port, _PROBE_SECONDS)):
             connection = HTTPConnection(host, port, timeout=self.seconds)
         else:
             connection = HTTPSConnection(host, port, timeout=self.seconds, context=self.tls)
