@@ -286,11 +286,14 @@ def test_the_last_write_of_a_node_alone_is_restored(run, tmp_path):
     assert (status, "the 2 keys" in out, err) == (0, True, "")
 
 
-def test_one_node_of_several_is_restored_only_by_force_and_then_with_its_whole_log(run, node, tmp_path):
+def test_one_node_of_several_is_restored_only_on_request_and_uncommitted_entries_are_named(
+    run, node, tmp_path
+):
     status, _, err = run("restore", node.path, *into(tmp_path / "d"))
     assert (status, "--force" in err, (tmp_path / "d/META").exists()) == (2, True, False)
-    status, out, _ = run("restore", node.path, "--force", *into(tmp_path / "d"))
-    assert (status, "the 3 keys" in out) == (0, True)
+    status, out, err = run("restore", node.path, "--one-shard", *into(tmp_path / "d"))
+    assert (status, "the 2 keys" in out) == (0, True)
+    assert err.startswith("The last 1 of the log's entries with commands are left out")
     assert run("restore", node.path, "--at", "1970-01-01T00:00:01.002", *into(tmp_path / "e"))[2] == ""
 
 
@@ -495,7 +498,7 @@ def test_a_full_temporary_directory_is_named(run, node, tmp_path, monkeypatch):
     node.state(RECORDS, metadata(len(RECORDS), index=2, term=1))
     monkeypatch.setattr("shutil.copyfile", full)
     flags = "--id", 1, "--cluster", "1=db1:8001", "--data-dir", tmp_path / "new"
-    status, _, said = run("restore", node.path, *flags)
+    status, _, said = run("restore", node.path, "--one-shard", *flags)
     assert status == 1
     assert "balsadb-restore-" in said
     assert "No space left on device" in said

@@ -14,7 +14,7 @@ from balsadb.server.clients.net import memory_limit, scheduler
 from balsadb.server.clients.net.connection import OUTPUT_BYTES_HIGH
 from balsadb.server.clients.net.flow_control import UNANSWERED_BYTES_MAX
 from balsadb.server.clients.net.memory_limit import BUFFERED_BYTES_MAX
-from balsadb.server.clients.net.scheduler import HEAVY_HELD_BYTES_HIGH, HELD_BYTES_HIGH
+from balsadb.server.clients.net.scheduler import HEAVY_HELD_BYTES_HIGH, HELD_BYTES_HIGH, LIGHT_HELD_BYTES_HIGH
 from server.client_rig import Rig
 
 
@@ -42,6 +42,18 @@ def test_replies_that_the_client_does_not_read_are_not_encoded(server):
         transport.read_all()
         server.registry.flush()
     assert transport.sent == b"$%d\r\n%b\r\n" % (len(big), big) * 50
+
+
+@pytest.mark.parametrize(
+    ("held", "size", "is_read"),
+    [(HELD_BYTES_HIGH, 10, True), (HELD_BYTES_HIGH, 10_000, False), (LIGHT_HELD_BYTES_HIGH, 10, False)],
+)
+def test_an_overloaded_node_goes_on_reading_from_light_clients_up_to_a_limit(server, held, size, is_read):
+    connection, transport = server.connect()
+    server.replica.requests.held_bytes = held + 1
+    connection.data_received(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n" % size)
+    connection.data_received(bytes(size) + b"\r\n")
+    assert transport.reading == is_read
 
 
 def test_a_client_that_had_to_wait_is_read_again_although_the_node_was_overloaded_when_it_was_answered(

@@ -41,8 +41,8 @@ def tried(listen: str, members=(), **settings) -> list[str]:
         ("0.0.0.0:7001", CERTIFIED, ["0.0.0.0:9001"]),
         ("0.0.0.0:7001", {"insecure": True}, ["127.0.0.1:9001"]),
         ("db1:7001", TLS, ["127.0.0.1:9001"]),
-        ("127.0.0.1:7001", CERTIFIED, []),
-        ("127.0.0.1:7001", CERTIFIED | PASSWORD, []),
+        ("127.0.0.1:7001", CERTIFIED, ["127.0.0.1:9001"]),
+        ("127.0.0.1:7001", CERTIFIED | PASSWORD, ["127.0.0.1:9001"]),
         ("127.0.0.1:7001", CERTIFIED | PASSWORD | {"tls_optional": True}, ["127.0.0.1:9001"]),
     ],
 )

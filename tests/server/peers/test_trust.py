@@ -170,11 +170,11 @@ def test_a_changed_file_is_taken_up_and_a_useless_one_is_not(tmp_path, capsys):
     file.chmod(0o600)
     secrets = Secrets(str(file))
     file.write_text(f"{B}\n{A}\n")
-    assert (secrets.own, secrets.believed) == (B.encode(), (B.encode(), A.encode()))
+    assert (secrets.own, secrets.believed) == ((B.encode(),), (B.encode(), A.encode()))
     file.write_text("short\n")
-    assert secrets.own == B.encode()
+    assert secrets.own == (B.encode(),)
     file.unlink()
-    assert secrets.own == B.encode()
+    assert secrets.own == (B.encode(),)
     said = capsys.readouterr().err
     assert said.count("took up") == 1
     assert said.count("stays in use") == 2

@@ -59,9 +59,9 @@ class Source:
         """True for the whole logs of stopped nodes; False for a backup, or for a moment of one node."""
         if len(self.paths) > 1 or self.force or self.save is not None:
             return True
-        return bool(nodes_in(self.paths[0])) and (
-            bool(self.without) or (self.at is None and not self.one_shard)
-        )
+        nodes = nodes_in(self.paths[0])
+        is_service = nodes != [self.paths[0]] and self.at is None and not self.one_shard
+        return bool(nodes) and (is_service or bool(self.without))
 
     def check(self) -> None:
         """Raise UsageError if the flags don't fit the paths."""

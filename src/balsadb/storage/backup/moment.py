@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 
 from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.raft.types import EntryKind, Millis
+from balsadb.raft.types import Configuration, EntryKind, Millis, NodeId
 from balsadb.replica.recovery.appliers import verdicts_in
 from balsadb.storage.backup.coverage import Coverage
 from balsadb.storage.backup.file import State, write_backup
@@ -43,7 +43,8 @@ def write_moment(directory: str, moment: range | None, path: str, work: str, one
     to be committed.
 
     Raises UsageError if the node is running or the moment is out of range, or if the cluster had other shards
-    by then and `one_shard` is false. Raises DataError if the directory is corrupt.
+    by then and `one_shard` is false, or other voters and no moment is given. Raises DataError if the directory
+    is corrupt.
     """
     with at_rest(directory) as stopped:
         if not stopped:
@@ -60,7 +61,7 @@ def write_moment(directory: str, moment: range | None, path: str, work: str, one
         after = 1 if held is None else held.index + 1
         last = max(recovered.hard_state.commit, after - 1)
         members = configuration_in_force(held, recovered, report.meta)
-        if members.voters == (report.meta.node_id,) and not members.outgoing:
+        if _is_alone(directory, members, report.meta.node_id, moment is None and not one_shard):
             last = max(last, recovered.last_index)  # a sole voter commits every entry that is on its disk
         # The log can be replayed from index 1 only if no snapshot was installed. Otherwise the entries before
         # the snapshot may include some that were never committed.
@@ -86,6 +87,17 @@ def write_moment(directory: str, moment: range | None, path: str, work: str, one
             entry.kind == EntryKind.COMMANDS and (moment is None or entry.time_ms < moment.stop)
             for entry in read_entries(wal, index, last + 1, recovered.last_index)
         )
+
+
+def _is_alone(directory: str, members: Configuration, node: NodeId, needs_all: bool) -> bool:
+    """Tell whether a node is the only voter. Raises UsageError if not, and it should have every write."""
+    is_alone = members.voters == (node,) and not members.outgoing
+    if needs_all and not is_alone:
+        raise UsageError(
+            f"{directory} is one node of several, and may lack acknowledged writes. Add the directories of "
+            "other nodes, or choose a moment with --at. If they are lost forever, --force restores what is here"
+        )
+    return is_alone
 
 
 def replay_whole_log(report: Report, work: str) -> None:

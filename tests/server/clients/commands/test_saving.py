@@ -11,7 +11,7 @@ from kv.conftest import Fed
 @pytest.mark.parametrize("command", ["SAVE", "BGSAVE", "BGSAVE SCHEDULE"])
 def test_a_save_that_writes_no_file_fails(ask, command):
     before = ask("LASTSAVE")
-    assert "`balsadb backup`" in ask(*command.split())
+    assert "balsadb backup" in ask(*command.split())
     assert ask("LASTSAVE") == before
 
 

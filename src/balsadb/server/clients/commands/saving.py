@@ -20,7 +20,7 @@ _REWRITING: Final = Status(b"Background append only file rewriting started")
 _IN_PROGRESS: Final = ErrorReply(b"ERR Background save already in progress")
 _NO_FILE: Final = ErrorReply(
     b"ERR no file was written, and acknowledged writes are on disk already; "
-    b"for a copy, run `balsadb backup`, or send BGSAVE to a node with --backup-dir"
+    b"for a copy, run balsadb backup, or send BGSAVE to a node with --backup-dir"
 )
 
 

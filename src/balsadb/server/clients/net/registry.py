@@ -246,9 +246,7 @@ class ClientRegistry:
         if not (self.pause.active and self.pause.takes(request)):
             self.replica.submit(request, now_ms)
         if self.replica.requests.held_bytes > HELD_BYTES_HIGH:  # `Scheduler.overloaded`, inlined for speed
-            connection: Client = request.order.owner
-            connection.throttle()
-            self.scheduler.schedule(connection)
+            self.scheduler.throttle(request.order)
         self._driver.wake()
 
     def resume(self) -> None:

@@ -8,12 +8,16 @@ from __future__ import annotations
 from time import perf_counter
 from typing import Final
 
+from balsadb.replica.requests.request import ConnectionOrder
+from balsadb.replica.writes.admission import LIGHT_BYTES_MAX
 from balsadb.server.clients.net.base import Client
 from balsadb.server.runtime.driver import Driver
 
 HELD_BYTES_HIGH: Final = 32 * 1024 * 1024
-"""While the requests in flight exceed this many bytes, the node reads from no client. At twice this size the
-replica rejects new requests."""
+"""While the requests in flight exceed this many bytes, the node reads only from light clients. At twice this
+size the replica rejects new requests."""
+LIGHT_HELD_BYTES_HIGH: Final = HELD_BYTES_HIGH * 3 // 2
+"""That limit for clients with at most `LIGHT_BYTES_MAX` in flight."""
 HEAVY_HELD_BYTES_HIGH: Final = HELD_BYTES_HIGH // 2
 """That limit for heavy readers. Their requests may wait for minutes, and must leave room for all others."""
 TURN_COMMANDS_MAX: Final = 8_192
@@ -102,6 +106,13 @@ class Scheduler:
     def schedule(self, connection: Client) -> None:
         """Queue a connection for a time slice. No slices are given while the node is overloaded."""
         self._waiting[connection] = None
+
+    def throttle(self, order: ConnectionOrder) -> None:
+        """Stop reading from a client of an overloaded node. A light one would queue behind all heavy ones."""
+        if order.held_bytes > LIGHT_BYTES_MAX or self._requests.held_bytes > LIGHT_HELD_BYTES_HIGH:
+            connection: Client = order.owner
+            connection.throttle()
+            self.schedule(connection)
 
     def gathers(self, connection: Client) -> None:
         """Have a connection dispatch its parsed commands after all clients have had their slices."""
