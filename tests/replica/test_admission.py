@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.requests.refusals import BEHIND_REFUSAL, TOO_BUSY
 from balsadb.replica.writes.admission import MARGIN_MS, WINDOW_BYTES_MIN, Admission
@@ -34,6 +36,24 @@ def test_a_long_command_does_not_count_as_latency():
     admission.tick(5_000)
     admission.applied(1, MEGABYTE, 0, 5_010)
     assert admission.bytes_max == 4 * MEGABYTE
+
+
+@pytest.mark.parametrize("gapless", [False, True])
+def test_a_pipeline_that_makes_progress_outlasts_the_timeout_unless_its_client_retries(gapless):
+    rig = Rig(1, (1,))
+    rig.lead()
+    rig.prompt = False
+    writes = [write_of(f"key{number}", "v" * WINDOW_BYTES_MIN) for number in range(20)]
+    writes[0].order.gapless = gapless
+    for write in writes:
+        write.order = writes[0].order
+        rig.replica.submit(write)
+    rig.turn()
+    while rig.writing is not None:
+        rig.tick(150)
+        rig.persist()
+        rig.turn()
+    assert all(write.replies == [WINDOW_BYTES_MIN] for write in writes) != gapless
 
 
 def test_no_write_passes_one_that_is_too_late_on_a_connection_without_gaps():

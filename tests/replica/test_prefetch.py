@@ -351,3 +351,25 @@ def test_the_dry_runs_before_one_prefetch_do_bounded_work(monkeypatch, entries, 
     )
     rig.append(*rest, commit=len(batches))
     assert max(dry_runs.values()) < 30
+
+
+def test_a_write_outlasts_its_timeout_in_many_short_prefetches():
+    rig, elements = SizesRig(Limits()), [b"%04d" % number * 500 for number in range(200)]
+    cache = rig.machine.store.cache
+    rig.do([b"RPUSH", b"list", *elements])
+    rig.replica.take_snapshot()
+    rig.turn()
+    cache.bytes_max = 0
+    rig.write()
+    while cache.trim():
+        pass
+    rig.prompt_reads, cache.bytes_max = False, 2**30
+    rig.replica.submit(write := command(b"LREM", b"list", b"0", b"missing"), rig.now_ms)
+    rig.turn()
+    began_ms = rig.now_ms
+    while rig.prefetches:
+        rig.read()
+        rig.pass_time(500)
+        rig.tick()
+    assert rig.now_ms - began_ms > rig.replica.options.request_timeout_ms
+    assert write.replies == [0]

@@ -45,7 +45,7 @@ DECODED_BYTES_MAX: Final = 256 * 1024
 class Prefetch:
     """A request to read keys from disk before the entries or reads that need them run (rule R5)."""
 
-    __slots__ = ("base", "covers", "evictions", "expiry_start", "keys", "needs", "room", "seen_ms", "slices")
+    __slots__ = ("base", "covers", "evictions", "expiry_start", "keys", "needs", "room", "slices")
 
     def __init__(
         self,
@@ -72,17 +72,17 @@ class Prefetch:
         """Key ranges to read ahead for scans, as (start, number of keys)."""
         self.covers = 0
         """The entries up to this index need nothing but these keys; 0 if that is not known."""
-        self.seen_ms = 0
-        """The time of the first tick during the prefetch."""
 
 
 class _Rounds:
     """The prefetches so far for the next entries, or for the next reads."""
 
-    __slots__ = ("count", "size")
+    __slots__ = ("count", "seen_ms", "size")
 
     def __init__(self) -> None:
         self.count = 0
+        self.seen_ms = 0
+        """The time of the first tick during them."""
         self.size = 0
         """Bytes of the values that they have loaded."""
 
@@ -119,14 +119,16 @@ class Prefetcher:
     def reset(self) -> None:
         """Abandon the prefetch in flight, because the state has been replaced."""
         self.in_flight, self._reads, self._index = None, 0, 0
+        self._entry_rounds.count = 0
         self._batches.clear()
 
     def takes_long(self, now_ms: int) -> bool:
-        """Tell, at a tick, whether the prefetch in flight takes long, as that of a large value does."""
-        if (prefetch := self.in_flight) is None:
+        """Tell, at a tick, whether prefetching takes long, as for a large value or for many pages."""
+        if self.in_flight is None and not self._entry_rounds.count:
             return False
-        prefetch.seen_ms = prefetch.seen_ms or now_ms
-        return now_ms - prefetch.seen_ms >= LONG_MS
+        rounds = self._read_rounds if self.in_flight is not None and self._for_reads else self._entry_rounds
+        rounds.seen_ms = rounds.seen_ms or now_ms
+        return now_ms - rounds.seen_ms >= LONG_MS
 
     def take_batch(self, index: Index) -> Batch | None:
         """Return the batch of an entry that is about to be applied, if it is already decoded."""
@@ -180,7 +182,7 @@ class Prefetcher:
         while (start := self._machine.cold.deadlines(first.time_ms)) is not None:
             self._expiry_index_read = not self._expiry_index_read
             if self._expiry_index_read:
-                self._for_reads = False
+                self._for_reads, self._entry_rounds.seen_ms = False, 0
                 self.in_flight = self.wanted = Prefetch({}, self._machine.store.base, 0, 0, start)
                 return False
             self._machine.store.deadlines.refill()
@@ -269,7 +271,7 @@ class Prefetcher:
     def _begin_round(self, rounds: _Rounds) -> None:
         self._ends = []
         if not rounds.count:
-            rounds.size = 0
+            rounds.size = rounds.seen_ms = 0
 
     def _read(
         self, rounds: _Rounds, keys: Needs, slices: tuple[tuple[bytes, int], ...], covers: Index = 0

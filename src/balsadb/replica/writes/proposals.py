@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Container, Iterable, Iterator
-from itertools import accumulate, takewhile
+from itertools import accumulate, chain, takewhile
 from typing import Final
 
 from balsadb.errors import InvariantError
@@ -40,6 +40,7 @@ from balsadb.replica.requests.refusals import NOT_APPLIED, UNKNOWN, not_proposed
 from balsadb.replica.requests.request import Command, Request
 from balsadb.replica.writes.admission import Admission
 from balsadb.replica.writes.held_writes import HeldWrites
+from balsadb.replica.writes.renewal import RENEWAL_MS, Renewal
 
 _NOT: Final = Wait.NOT
 
@@ -129,6 +130,7 @@ class Proposals(RequestQueue):
         """True while a node's disk can't keep up (`replica/space/room.py`). Only `add_first` gets through."""
         self.held = HeldWrites()
         self.admission = Admission(options)
+        self._renewal = Renewal(options.request_timeout_ms)
         self._window: deque[Payload] = deque()
         self._window_bytes, self._window_bytes_max = 0, options.window_bytes_max
         self.sequence = 0
@@ -219,7 +221,11 @@ class Proposals(RequestQueue):
             return False
         return not self.admission.holds_back(self._window_bytes) or self._queue[0] in self.admission.light
 
+    def _renew(self) -> None:
+        self._renewal.renew(chain(self._queue, *[payload.requests for payload in self._window]))
+
     def _take_late(self, earliest_ms: int) -> list[Request]:
+        self._renew()
         late = list(takewhile(lambda request: _is_too_late(request, earliest_ms), self._queue))
         del self._queue[: len(late)]
         self._queued_commands -= sum([len(request.commands) for request in late])
@@ -421,6 +427,9 @@ class Proposals(RequestQueue):
         admission.tick(now_ms - late_ms)
         if self._window and now_ms - self._progress_ms >= self._options.resend_ms + 2 * admission.latency_ms:
             self.resend(now_ms)
+        if late_ms >= self._renewal.looked_ms + RENEWAL_MS:
+            self._renew()
+            self._renewal.looked_ms = late_ms
         answered = list(takewhile(lambda request: request.replies is not None, self._queue))
         del self._queue[: len(answered)]
         self._queued_commands -= sum(len(request.commands) for request in answered)

@@ -43,8 +43,8 @@ def write_moment(directory: str, moment: range | None, path: str, work: str, one
     to be committed.
 
     Raises UsageError if the node is running or the moment is out of range, or if the cluster had other shards
-    by then and `one_shard` is false, or other voters and no moment is given. Raises DataError if the directory
-    is corrupt.
+    by then and `one_shard` is false, or other voters and no moment is given. Raises DataError if the
+    directory is corrupt.
     """
     with at_rest(directory) as stopped:
         if not stopped:
@@ -95,7 +95,7 @@ def _is_alone(directory: str, members: Configuration, node: NodeId, needs_all: b
     if needs_all and not is_alone:
         raise UsageError(
             f"{directory} is one node of several, and may lack acknowledged writes. Add the directories of "
-            "other nodes, or choose a moment with --at. If they are lost forever, --force restores what is here"
+            "others, or choose a moment with --at. If they are lost forever, --force restores what is here"
         )
     return is_alone
 
