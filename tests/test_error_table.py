@@ -36,6 +36,7 @@ def is_local(text):
             (
                 "server/clients/commands/",
                 "server/clients/services/subscriptions",
+                "server/http/command_line",
                 "replica/cluster/changes",
                 "proxy/",
             )

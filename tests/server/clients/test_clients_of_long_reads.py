@@ -122,9 +122,8 @@ async def test_a_read_of_the_dashboard_lasts_as_long_as_its_http_client(scene):
     gone = asyncio.Event()
     ends = ("127.0.0.1", 1), ("127.0.0.1", 2)
     async with scene.sending(b"HVALS h\r\n"):
-        running = asyncio.create_task(
-            in_process.run(scene.node.registry, (b"default", 0), ends, [[b"HVALS", b"h"]], 0, 0, gone.is_set)
-        )
+        client = in_process.InProcessClient(scene.node.registry, (b"default", 0), ends)
+        running = asyncio.create_task(client.run([[b"HVALS", b"h"]], gone.is_set))
         await scene.until_reads(2)
         await asyncio.sleep(0.4)
         assert not running.done()

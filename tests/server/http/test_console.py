@@ -10,7 +10,7 @@ import aiohttp
 import pytest
 
 from balsadb.server.auth import logins, passwords
-from balsadb.server.http import console
+from balsadb.server.http import command_line, console
 from balsadb.storage.backup.file import verify_backup
 from certificates import server_settings
 from kit.waiting import until
@@ -30,6 +30,7 @@ class Browser:
 
     def __init__(self, node, session: aiohttp.ClientSession) -> None:
         self.address, self._session = f"http://{node.config.http_listen}", session
+        self.state = {"database": 0, "transaction": ""}
 
     async def post(self, path: str, body: object, headers: dict[str, str] = OWN) -> tuple[int, bytes]:
         async with self._session.post(f"{self.address}/{path}", json=body, headers=headers) as answer:
@@ -39,6 +40,15 @@ class Browser:
         words = [command.split() for command in commands]
         status, replies = await self.post("commands", {"database": database, "commands": words})
         return replies if status == 200 else b"%d" % status
+
+    async def type(self, text: str) -> bytes:
+        """Send a line with the state that the last answer has told, and return its reply."""
+        status, answer = await self.post("line", {"text": text, **self.state})
+        if status != 200:
+            return b"%d" % status
+        _, database, _, transaction, _, reply = answer.split(b"\r\n", 5)
+        self.state = {"database": int(database[1:]), "transaction": transaction.decode()}
+        return reply
 
     async def session(self) -> dict[str, object]:
         async with self._session.get(f"{self.address}/session") as answer:
@@ -86,6 +96,79 @@ def test_a_command_that_would_wait_answers_at_once_and_keeps_nothing_behind_it(t
             assert (await page.run("SUBSCRIBE news")).endswith(b":1\r\n")
 
     with_node(tmp_path, test)
+
+
+def test_a_typed_line_is_answered_with_the_state_of_its_connection(tmp_path):
+    async def test(node, page) -> None:
+        for text, reply, database, is_open in (
+            ("SELECT 2", b"+OK", 2, False),
+            ("SELECT 99", b"-ERR", 2, False),
+            ("BLPOP none 0", b"*-1", 2, False),
+            ("MULTI now", b"-ERR wrong number", 2, False),
+            ("client setname x", b"-ERR this command needs a lasting", 2, False),
+            ("HELLO 3", b"-ERR this command needs a lasting", 2, False),
+            ("multi", b"+OK", 2, True),
+            ("SELECT 3", b"+QUEUED", 2, True),
+            ('SET k "open', b"-ERR a quote is not closed", 2, True),
+            ("SET k voilà", b"+QUEUED", 2, True),
+            ("EXEC", b"*2\r\n+OK\r\n+OK", 3, False),
+            ("GET k", "$6\r\nvoilà".encode(), 3, False),
+            ("MULTI", b"+OK", 3, True),
+            ("HELLO 3", b"-ERR Command not allowed", 3, True),
+            ("EXEC", b"-EXECABORT", 3, False),
+            ("MULTI", b"+OK", 3, True),
+            ("QUIT", b"+OK", 3, False),
+            ("MULTI", b"+OK", 3, True),
+            ("RESET", b"+RESET", 0, False),
+        ):
+            assert (await page.type(text)).startswith(reply), text
+            assert (page.state["database"], bool(page.state["transaction"])) == (database, is_open), text
+            assert len(node.registry.clients()) == is_open, text
+        for bad in ({"database": 16}, {"transaction": "x" * 65}, {"text": "\ud800"}):
+            assert (await page.post("line", {"text": "PING"} | bad))[0] == 400
+        assert (await page.post("line", {"text": "PING"}, {"X-BalsaDB": "1", "Origin": "null"}))[0] == 403
+
+    with_node(tmp_path, test)
+
+
+@pytest.mark.parametrize("cause", ["killed", "idle", "too many"])
+def test_no_line_of_a_lost_transaction_runs(tmp_path, monkeypatch, cause):
+    async def test(node, page) -> None:
+        await page.type("MULTI")
+        if cause == "idle":
+            monkeypatch.setattr(command_line, "IDLE_SECONDS_MAX", 0)
+        assert await page.type("SET k 1") == b"+QUEUED\r\n"
+        (first,) = node.registry.clients()
+        if cause == "killed":
+            await redis(node, b"CLIENT KILL TYPE normal")
+        elif cause == "too many":
+            monkeypatch.setattr(command_line, "TRANSACTIONS_MAX", 1)
+            await page.post("line", {"text": "MULTI"})
+        await until(lambda: first not in node.registry.clients())
+        for text in "SET k 2", "EXEC":
+            assert b"no longer open" in await page.type(text)
+        assert await page.type("DISCARD") == b"+OK\r\n"
+        assert await page.type("EXISTS k") == b":0\r\n"
+
+    with_node(tmp_path, test)
+
+
+def test_a_typed_line_has_the_permissions_and_the_transactions_of_its_user(tmp_path, password_file):
+    async def test(node, page) -> None:
+        assert await page.type("PING") == b"401"
+        await page.post("login", {"user": "", "password": "secret"})
+        await page.run("ACL SETUSER ada on >word ~app:* +get +@transaction")
+        await page.type("MULTI")
+        async with browser(node) as other:
+            await other.post("login", {"user": "ada", "password": "word"})
+            assert (await other.type("SET k v")).startswith(b"-NOPERM")
+            other.state["database"] = 3
+            assert (await other.type("GET app:1")).startswith(b"-NOPERM")
+            other.state = page.state
+            assert b"no longer open" in await other.type("SET k v")
+        assert await page.type("EXEC") == b"*0\r\n"
+
+    with_node(tmp_path, test, password_file=password_file)
 
 
 def test_a_scan_may_begin_at_any_key(tmp_path):
@@ -272,6 +355,7 @@ def test_a_dashboard_that_only_reads_refuses_every_change(tmp_path):
             "session open n 60000",
         ):
             assert await page.run("PING", change) == b"403", change
+            assert (await page.type(change)).startswith(b"-NOPERM"), change
         assert await redis(node, b"EXISTS k") == [b":0"]
 
     with_node(tmp_path, test, dashboard_commands="read-only")

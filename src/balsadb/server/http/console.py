@@ -7,6 +7,7 @@
     GET  /backup     a file for `balsadb restore`
     POST /commands   {"database": 0, "commands": [["GET", "k"]]}, with one character per byte; the response is
                      the replies in RESP
+    POST /line       {"text": "GET k", "database": 0, "transaction": ""}: a typed line; see `command_line.py`
 
 Two defenses keep other sites from reaching the data through a visitor's browser. Against CSRF, a POST must be
 JSON and carry a header that only a same-origin page can send. Against DNS rebinding, a node without a
@@ -18,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import secrets
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from typing import Annotated, Final, TypeVar
 from urllib.parse import urlsplit
@@ -37,6 +38,7 @@ from balsadb.server.auth.passwords import DEFAULT
 from balsadb.server.clients.net import in_process
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.http.access import NO_CREDENTIALS, Access, refuse
+from balsadb.server.http.command_line import CommandLine, Line
 
 OWN_HEADER: Final = "X-BalsaDB"
 """CSRF defense: only a same-origin script can send this header."""
@@ -105,6 +107,7 @@ class Console:
         )
         # Browsers send a host's cookies to all of its ports, so each node needs its own cookie name.
         self._cookie = f"balsadb-{secrets.token_hex(4)}"
+        self._command_line = CommandLine(registry, self._refuse)
         self._words = msgspec.json.encode(_describe_commands())
 
     def add_routes(self, router: web.UrlDispatcher) -> None:
@@ -114,6 +117,7 @@ class Console:
         router.add_post("/logout", self._log_out)
         router.add_get("/commands", self._list_commands, allow_head=False)
         router.add_post("/commands", self._run)
+        router.add_post("/line", self._run_line)
 
     # --------------------------------------------------------------- authentication
 
@@ -235,11 +239,10 @@ class Console:
         return _json(self._words)
 
     async def _run(self, request: web.Request) -> web.Response:
-        if self.find_user(request) is None:
-            return refuse(NO_CREDENTIALS, {})  # check the login before parsing the body, which may be large
-        asked = await self._read(request, _Batch, COMMANDS_BYTES_MAX)
-        if isinstance(asked, web.Response):
-            return asked
+        found = await self._read_commands(request, _Batch)
+        if isinstance(found, web.Response):
+            return found
+        who, asked = found
         if not 0 < len(asked.commands) <= COMMANDS_MAX or not all(asked.commands):
             return web.Response(text=f"send 1 to {COMMANDS_MAX} commands", status=400)
         try:
@@ -251,28 +254,35 @@ class Console:
             return web.Response(text="scan_from is for SCAN", status=400)
         if not 0 <= asked.database < DATABASES:
             return web.Response(text="there is no such database", status=400)
-        who = self.find_user(request)
-        if who is None:
-            return refuse(NO_CREDENTIALS, {})
         if (refusal := self._refuse(who, asked.database, commands)) is not None:
             return refuse(refusal, {})
         if scan_from and (refusal := self._seek(who, commands[0], scan_from)) is not None:
             return refuse(refusal, {})
-        try:
-            replies = await in_process.run(
-                self._registry,
-                who,
-                (_end(request, "peername"), _end(request, "sockname")),
-                commands,
-                asked.database,
-                asked.listen_seconds,
-                lambda: request.transport is None,
-            )
-        except in_process.TooLong:
-            return web.Response(text="the answer is too long: ask for parts of it", status=413)
-        except TimeoutError:
-            return web.Response(text="no answer came in time; the commands may still run", status=504)
-        return web.Response(body=replies, headers={**_HEADERS, "Content-Type": "application/octet-stream"})
+        client = in_process.InProcessClient(self._registry, who, _ends(request), asked.database)
+        return await _respond(
+            client.run(commands, lambda: request.transport is None, listen_seconds=asked.listen_seconds)
+        )
+
+    async def _run_line(self, request: web.Request) -> web.Response:
+        found = await self._read_commands(request, Line)
+        if isinstance(found, web.Response):
+            return found
+        who, line = found
+        return await _respond(
+            self._command_line.run(who, _ends(request), line, lambda: request.transport is None)
+        )
+
+    async def _read_commands(
+        self, request: web.Request, kind: type[_T]
+    ) -> tuple[Identity, _T] | web.Response:
+        """Return the user and the body of a request that runs commands, or an error response."""
+        if self.find_user(request) is None:
+            return refuse(NO_CREDENTIALS, {})  # check the login before parsing the body, which may be large
+        asked = await self._read(request, kind, COMMANDS_BYTES_MAX)
+        if isinstance(asked, web.Response):
+            return asked
+        who = self.find_user(request)  # again, since the body may have taken long
+        return refuse(NO_CREDENTIALS, {}) if who is None else (who, asked)
 
     def _seek(self, who: Identity, scan: list[bytes], key: bytes) -> ErrorReply | None:
         """Give a SCAN the cursor that begins at `key`, if the user may run it; return any error."""
@@ -327,6 +337,21 @@ def _refuse_change(argv: list[bytes]) -> ErrorReply | None:
 
 def _json(body: bytes) -> web.Response:
     return web.Response(body=body, headers={**_HEADERS, "Content-Type": "application/json"})
+
+
+async def _respond(running: Awaitable[bytes]) -> web.Response:
+    """Wait for the replies of commands, and return the response."""
+    try:
+        replies = await running
+    except in_process.TooLong:
+        return web.Response(text="the answer is too long: ask for parts of it", status=413)
+    except TimeoutError:
+        return web.Response(text="no answer came in time; the commands may still run", status=504)
+    return web.Response(body=replies, headers={**_HEADERS, "Content-Type": "application/octet-stream"})
+
+
+def _ends(request: web.Request) -> tuple[in_process.Endpoint, in_process.Endpoint]:
+    return _end(request, "peername"), _end(request, "sockname")
 
 
 def _end(request: web.Request, which: str) -> in_process.Endpoint:

@@ -31,39 +31,50 @@ Endpoint: TypeAlias = tuple[str, int]
 class TooLong(Exception):
     """The replies are longer than `REPLIES_BYTES_MAX`; the commands may have run."""
 
+    def __init__(self, beginning: bytes) -> None:
+        super().__init__()
+        self.beginning = beginning
+        """As much of the replies as fits."""
+
 
 class InProcessTransport(asyncio.Transport):
-    """A fake socket whose peer has sent its commands, half-closed the connection, and reads the replies."""
+    """A fake socket whose peer sends its commands, half-closes the connection, and reads the replies."""
 
-    def __init__(
-        self,
-        remote: Endpoint,
-        local: Endpoint,
-        data: bytes,
-        listen_seconds: float = 0,
-        is_abandoned: Callable[[], bool] = lambda: False,
-    ) -> None:
-        """With `listen_seconds`, stay open that long or until the output reaches `REPLIES_BYTES_MAX`."""
+    def __init__(self, remote: Endpoint, local: Endpoint) -> None:
         super().__init__({"peername": remote, "sockname": local})
         self._loop = asyncio.get_running_loop()
-        self._input = data
-        self._is_abandoned = is_abandoned
+        self._input = b""
         self._at = 0
-        self._listen_seconds = listen_seconds
+        self._listen_seconds = 0.0
+        self._is_abandoned: Callable[[], bool] = lambda: False
+        self._stays: Callable[[], bool] | None = None
         self._paused = self._eof = self._closing = self._too_long = False
         self._protocol: ClientConnection | None = None
-        self._output: list[bytes] = []
-        self._size = 0
-        self._ended: asyncio.Future[None] = self._loop.create_future()
+        self._output = bytearray()
+        self._answered = asyncio.Event()
 
-    async def replies(self, protocol: ClientConnection) -> bytes:
-        """Feed the commands to a connection, and return its output once it closes. Raises TooLong."""
-        self._protocol = protocol
+    async def exchange(
+        self,
+        data: bytes,
+        listen_seconds: float,
+        is_abandoned: Callable[[], bool],
+        stays: Callable[[], bool] | None,
+    ) -> bytes:
+        """Feed commands to the connection, and return its output once it closes. Raises TooLong.
+
+        With `listen_seconds`, stay open that long or until the output reaches `REPLIES_BYTES_MAX`. `stays` is
+        asked at the first output. If it returns True, that output is all, and the connection stays open.
+        """
+        self._input, self._at = data, 0
+        self._listen_seconds, self._is_abandoned, self._stays = listen_seconds, is_abandoned, stays
         self._loop.call_soon(self._feed)
-        await self._ended
+        await self._answered.wait()
+        self._answered.clear()
+        output = bytes(self._output)
+        self._input, self._output = b"", bytearray()
         if self._too_long:
-            raise TooLong
-        return b"".join(self._output)
+            raise TooLong(output)
+        return output
 
     def _feed(self) -> None:
         # EOF is delivered even while reading is paused, so that a blocking command returns.
@@ -77,6 +88,8 @@ class InProcessTransport(asyncio.Transport):
             if piece:
                 self._protocol.data_received(piece)
                 self._loop.call_soon(self._feed)
+            elif self._stays is not None:
+                pass  # `write` decides whether the input ends
             elif self._listen_seconds:
                 self._eof = True
                 self._loop.call_later(self._listen_seconds, self.close)
@@ -118,12 +131,21 @@ class InProcessTransport(asyncio.Transport):
         """Collect output."""
         if self._closing:
             return
-        self._size += len(data)
-        if self._size > REPLIES_BYTES_MAX:
-            self._too_long = not self._listen_seconds
+        room = REPLIES_BYTES_MAX - len(self._output)
+        if len(data) > room:
+            if not self._listen_seconds:
+                self._output += data[:room]
+                self._too_long = True
             self.close()
+            return
+        self._output += data
+        if self._stays is None:
+            return
+        if self._stays():
+            self._answered.set()
         else:
-            self._output.append(bytes(data))
+            self._stays = None
+            self._loop.call_soon(self._feed)
 
     def is_closing(self) -> bool:
         """Return whether the transport is closed."""
@@ -142,42 +164,62 @@ class InProcessTransport(asyncio.Transport):
     def _lose(self) -> None:
         if self._protocol is not None:
             self._protocol.connection_lost(None)
-        if not self._ended.done():
-            self._ended.set_result(None)
+        self._answered.set()
 
 
-async def run(
-    registry: ClientRegistry,
-    who: Identity,
-    ends: tuple[Endpoint, Endpoint],
-    commands: Sequence[Sequence[bytes]],
-    database: int = 0,
-    listen_seconds: float = 0,
-    is_abandoned: Callable[[], bool] = lambda: False,
-) -> bytes:
-    """Run commands as a user who has logged in; return their replies as the client port would write them.
+class InProcessClient:
+    """A connection of a user who has logged in."""
 
-    `ends` are the addresses of the client and of this node, as CLIENT LIST shows them. Long reads stop once
-    `is_abandoned` returns True.
+    def __init__(
+        self, registry: ClientRegistry, who: Identity, ends: tuple[Endpoint, Endpoint], database: int = 0
+    ) -> None:
+        """`ends` are the addresses of the client and of this node, as CLIENT LIST shows them."""
+        self.who = who
+        self._transport = transport = InProcessTransport(*ends)
+        connection = ClientConnection(registry)
+        if registry.admits(who[0]):
+            transport.set_protocol(cast(asyncio.BaseProtocol, connection))
+            connection.connection_made(transport)
+        else:
+            transport.write(encode_reply(TOO_MANY_CLIENTS, False))
+            transport.close()
+        self.state = connection.state
+        self.state.database = database
+        if not transport.is_closing():
+            self.state.name = b"dashboard"
+            self.state.user = who[0]
+            connection.user_changed()
 
-    Blocking commands return immediately. With `listen_seconds` the connection instead stays open that long
-    and collects all output, as MONITOR needs. Raises TooLong, or TimeoutError after `SECONDS_MAX`; in both
-    cases the commands may have run.
-    """
-    if not registry.admits(who[0]):
-        return encode_reply(TOO_MANY_CLIENTS, False)
-    transport = InProcessTransport(
-        *ends, b"".join(map(encode_command, commands)), listen_seconds, is_abandoned
-    )
-    connection = ClientConnection(registry)
-    connection.connection_made(transport)
-    if not transport.is_closing():
-        connection.state.name = b"dashboard"
-        connection.state.database = database
-        connection.state.user = who[0]
-        connection.user_changed()
-    try:
-        async with asyncio.timeout(SECONDS_MAX):
-            return await transport.replies(connection)
-    finally:
-        transport.close()  # closing also unblocks any command that is still blocked
+    def is_in_transaction(self) -> bool:
+        """Tell whether the connection is open, and between MULTI and EXEC."""
+        return self.state.queued >= 0 and not self._transport.is_closing()
+
+    async def run(
+        self,
+        commands: Sequence[Sequence[bytes]],
+        is_abandoned: Callable[[], bool],
+        *,
+        listen_seconds: float = 0,
+        keeps_transaction: bool = False,
+    ) -> bytes:
+        """Run commands and close the connection; return their replies as the client port would write them.
+
+        Blocking commands return immediately, and long reads stop once `is_abandoned` returns True. With
+        `listen_seconds` the connection instead stays open that long and collects all output, as MONITOR
+        needs. `keeps_transaction` is for MULTI or one command after it: the connection stays open if the
+        transaction does.
+
+        Raises TooLong, or TimeoutError after `SECONDS_MAX`; in both cases the commands may have run.
+        """
+        data = b"".join(map(encode_command, commands))
+        stays = self.is_in_transaction if keeps_transaction else None
+        try:
+            async with asyncio.timeout(SECONDS_MAX):
+                return await self._transport.exchange(data, listen_seconds, is_abandoned, stays)
+        except BaseException:
+            self.close()
+            raise
+
+    def close(self) -> None:
+        """Close the connection, which discards an open transaction and ends a blocked command."""
+        self._transport.close()
