@@ -20,6 +20,12 @@ def expect(*arguments):
     return sync_api.expect(*arguments)
 
 
+def go(page, view: str) -> None:
+    """Go to a view, as a link does."""
+    expect(page.locator("#views")).to_be_visible()
+    page.evaluate("view => { location.hash = view; }", view)
+
+
 @pytest.fixture(scope="module")
 def browser():
     program = require("chromium")
@@ -39,21 +45,26 @@ def opened(browser):
     """Open pages; at the end, none of them may have complained about anything but a node that is away."""
     contexts, complaints = [], []
 
-    def open_page(node, *, events: str | None = None, **options):
+    def open_page(node, *, events: str | None = None, scheme: str = "http", status: int = 0, **options):
+        """`status` is an HTTP error that the test provokes."""
+
+        def note(message) -> None:
+            if message.type == "error" and f"responded with a status of {status} " not in message.text:
+                complaints.append(message.text)
+
         context = browser.new_context(**options)
         contexts.append(context)
+        context.set_default_timeout(SOON_MS)
         page = context.new_page()
         page.on("pageerror", lambda error: complaints.append(str(error)))
-        page.on(
-            "console", lambda message: complaints.append(message.text) if message.type == "error" else None
-        )
+        page.on("console", note)
         page.on("request", lambda request: asked.append(request.url))
         asked: list[str] = []
         page.asked = asked
         if events is not None:
             headers = {"Content-Type": "text/event-stream"}
             page.route("**/events", lambda route: route.fulfill(status=200, headers=headers, body=events))
-        page.goto(f"http://{node.http_address}/")
+        page.goto(f"{scheme}://{node.http_address}/")
         return page
 
     yield open_page

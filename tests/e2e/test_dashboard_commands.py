@@ -8,7 +8,7 @@ import pytest
 import redis
 
 from balsadb.testing import LocalCluster
-from e2e.browser import SOON_MS, expect
+from e2e.browser import SOON_MS, expect, go
 
 pytestmark = pytest.mark.extra
 
@@ -48,11 +48,6 @@ def enter(node, opened):
     return enter
 
 
-def go(page, view: str) -> None:
-    expect(page.locator("#views")).to_be_visible(timeout=SOON_MS)
-    page.evaluate("view => { location.hash = view; }", view)
-
-
 def test_one_logs_in_and_out(node, opened, client):
     page = opened(node)
     expect(page.locator("#headline")).to_contain_text("Node 1 leads", timeout=SOON_MS)  # without a password
@@ -82,20 +77,20 @@ def test_keys_are_found_and_their_values_changed(enter, client):
 
     page.get_by_role("link", name="user:1").click()
     text = page.get_by_label("Value")
-    expect(text).to_have_value('{\n  "name": "Ada",\n  "id": 12345678901234567890\n}')
-    text.fill('{\n  "name": "Robert",\n  "id": 12345678901234567890\n}')
+    expect(value.locator("pre")).to_have_text('{\n  "name": "Ada",\n  "id": 12345678901234567890\n}')
+    text.fill(text.input_value().replace("Ada", "Robert"))
     page.get_by_role("button", name="Save").click()
     expect(value).to_contain_text("43 bytes")
     assert client.get("user:1") == b'{"name":"Robert","id":12345678901234567890}'
     client.set("user:1", "[1]")
     text.fill("{}")
     page.get_by_role("button", name="Save").click()
-    expect(value.get_by_role("alert")).to_contain_text("Not saved: the value has changed")
+    expect(value.get_by_role("alert")).to_contain_text("the value has changed")
     page.get_by_label("Seconds until the key expires").fill("1000")
     page.get_by_role("button", name="Expire").click()
     expect(value).to_contain_text("expires in 16 min")
     page.get_by_role("button", name="Delete").click()
-    expect(value).to_contain_text("There is no such key.")
+    expect(value).to_contain_text("There is no such key in database 0.")
     assert not client.exists("user:1")
 
     go(page, "keys/0/hash")
@@ -117,7 +112,7 @@ def test_keys_are_found_and_their_values_changed(enter, client):
     expect(cells).to_have_count(3)
     client.lpop("list")
     page.get_by_role("button", name="Remove 1").click()
-    expect(value.get_by_role("alert")).to_contain_text("the list has moved")
+    expect(value.get_by_role("alert")).to_contain_text("the value has changed")
     assert client.lrange("list", 0, -1) == [b"b", b"c"]
 
     go(page, "keys/0/set")

@@ -9,8 +9,8 @@ import redis
 
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
-from e2e.browser import SOON_MS, expect
-from e2e.test_dashboard_commands import PASSWORD, go
+from e2e.browser import SOON_MS, expect, go
+from e2e.test_dashboard_commands import PASSWORD
 from e2e.test_membership import status_of, voters
 from kit.waiting import wait_until
 

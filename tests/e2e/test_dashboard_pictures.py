@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from e2e.browser import SOON_MS, expect
+from e2e.browser import SOON_MS, expect, go
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -67,11 +67,6 @@ def take(tmp_path):
         assert page.evaluate("scrollY") == 0, f"{name} begins under the header"
 
     return take
-
-
-def go(page, view: str) -> None:
-    expect(page.locator("#views")).to_be_visible(timeout=SOON_MS)
-    page.evaluate("view => { location.hash = view; }", view)
 
 
 def choose(page, key: str) -> None:

@@ -17,8 +17,8 @@ import redis
 
 from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
-from e2e.browser import SOON_MS, expect
-from e2e.test_dashboard_commands import EVIL, PASSWORD, client, enter, go, node
+from e2e.browser import SOON_MS, expect, go
+from e2e.test_dashboard_commands import EVIL, PASSWORD, client, enter, node
 
 pytestmark = pytest.mark.extra
 
@@ -91,6 +91,23 @@ def test_the_queues_of_four_libraries_are_found_measured_and_decoded(enter, clie
         for text in texts:
             expect(page.locator("#jobs")).to_contain_text(text, timeout=SOON_MS)
     assert page.locator("img").count() == 0
+
+
+def test_a_queue_of_kombu_may_have_its_separator_in_its_name(enter, client):
+    bindings = {
+        "mail:out": "mail:out::",
+        "sms:out": "by:key::",
+        "log:all": "a.*:^a\\.[^.]+$:",
+        "a::b": "a::b::",
+    }
+    for queue, start in bindings.items():
+        client.sadd("_kombu.binding.tasks", start + queue)
+        client.lpush(queue, *[celery_message("send", b"[]")] * 4)
+        client.lpush(f"{queue}:3", celery_message("urgent", b"[]"))
+    page = enter("queues")
+    expect(page.locator("#queue-list .name")).to_have_text(sorted(bindings))
+    expect(page.locator("#queue-list td.waiting")).to_have_text(["5"] * 4)
+    expect(page.locator("#queue-list .badge").first).to_have_text("Celery, database 0")
 
 
 @pytest.mark.long

@@ -241,6 +241,7 @@ def test_the_dashboard_shows_all_shards_and_leads_to_a_database(opened):
             expect(page.locator("#answers")).to_contain_text(line)
         expect(page.locator("#answers .bad")).to_contain_text("Database 1 is in the shard cache")
         page.get_by_role("link", name="Keys").click()
+        page.get_by_label("Database", exact=True).select_option("1")
         page.locator("#said").get_by_role("link", name="cache").click()
         expect(page.locator("#about")).to_contain_text("shard cache")
         expect(page.locator("#found")).to_contain_text("cached")

@@ -17,6 +17,7 @@ POLICY: Final = (
     "script-src 'self'",
     "style-src 'self'",
     "connect-src 'self'",
+    "frame-src 'self'",  # for the backup's download, whose refusal the page reads there
     "img-src data:",
     "base-uri 'none'",
     "form-action 'none'",

@@ -9,6 +9,40 @@ export function make(tag, name, ...children) {
   return node;
 }
 
+export function button(label, does, name = "") {
+  const one = make("button", name, label);
+  one.type = "button";
+  one.addEventListener("click", does);
+  return one;
+}
+/** Return a paragraph for an error, which a screen reader announces. */
+export function problemLine() {
+  const one = make("p", "problem");
+  one.setAttribute("role", "alert");
+  return one;
+}
+export const shortened = (text, length) => text.length > length ? text.slice(0, length).replace(/[\ud800-\udbff]$/, "") + "…" : text;
+/** Return an element with a text. If that is longer than `length`, a button shows the rest. */
+export function folded(text, length) {
+  const box = make("span", "", shortened(text, length));
+  if (text.length > length) box.append(" ", button(`Show all ${count(text.length)} characters`, () => {
+    box.textContent = text;
+    box.tabIndex = -1;
+    box.focus({preventScroll: true});
+  }, "small"));
+  return box;
+}
+
+/** Call `redraw`, and leave the focus on the same control of `box`, on one with its `data-place`, or else at its position. */
+export function keepingFocus(box, redraw) {
+  const controls = () => [...box.querySelectorAll("a, button, input, select, textarea")].filter((one) => one.offsetParent && !one.disabled);
+  const active = document.activeElement, at = box.contains(active) ? controls().indexOf(active) : -1;
+  redraw();
+  if (at < 0) return;
+  const now = controls(), {place} = active.dataset;
+  (now.find((one) => one === active || (place && one.dataset.place === place)) ?? now[at] ?? now.at(-1))?.focus({preventScroll: true});
+}
+
 export function drawing(tag, attributes, name) {
   const node = document.createElementNS("http://www.w3.org/2000/svg", tag);
   for (const [key, value] of Object.entries(attributes)) node.setAttribute(key, value);

@@ -1,10 +1,11 @@
 // The Indexes view: the search indexes of all databases, with their size and progress.
 
+import {DATABASES} from "./databases.js";
 import {byId, bytes, count, make} from "./dom.js";
-import {Refused, Status, TooLong, good, run, shown} from "./redis.js";
+import {Status, ask, good, isRefusal, run, shown} from "./redis.js";
 import {otherOwner} from "./shards.js";
 
-const REFRESH_MS = 2000, INDEXES_MAX = 200, FIELDS_MAX = 12, DATABASES = 16;
+const REFRESH_MS = 2000, INDEXES_MAX = 200, FIELDS_MAX = 12;
 const HEADS = [["Index", ""], ["Fields", ""], ["Documents", "number"], ["Not indexable", "number"], ["Size", "number"], ["Progress", ""]];
 let timer = 0, round = 0;
 
@@ -14,7 +15,7 @@ const facts = (flat) => Object.fromEntries(flat.flatMap((name, at) => at % 2 ? [
 
 function row(database, info) {
   const fields = info.attributes.map(facts).map((field) => `${shown(field.attribute)} ${field.type}`);
-  const kind = facts(info.index_definition).key_type + (database ? `, database ${database}` : "");
+  const kind = `${facts(info.index_definition).key_type}, database ${database}`;
   const progress = Number(info.indexing) ? `indexing, ${Math.floor(100 * info.percent_indexed)} %` : "complete";
   return make("tr", "", make("td", "", make("span", "name", shown(info.index_name)), " ", make("span", "badge", kind)),
     make("td", "", fields.slice(0, FIELDS_MAX).join(", ") + (fields.length > FIELDS_MAX ? ", …" : "")),
@@ -28,11 +29,11 @@ async function look() {
   for (let database = 0; database < DATABASES; database++) {
     if (otherOwner(database)) continue;
     try {
-      const names = good((await run([["FT._LIST"]], database))[0]), some = names.slice(0, INDEXES_MAX - rows.length);
+      const names = await ask(database, "FT._LIST"), some = names.slice(0, INDEXES_MAX - rows.length);
       if (some.length < names.length) notes.add(`Only ${INDEXES_MAX} indexes are shown.`);
       for (const reply of some.length ? await run(some.map((name) => ["FT.INFO", name]), database) : []) rows.push(row(database, facts(good(reply))));
     } catch (error) {
-      if (!(error instanceof Refused || error instanceof TooLong)) throw error;
+      if (!isRefusal(error)) throw error;
       notes.add(error.message);
     }
   }

@@ -1,4 +1,4 @@
-// Formats and minifies JSON token by token, so that numbers and strings stay exactly as written.
+// Formats JSON token by token, so that numbers and strings stay exactly as written.
 
 const DEPTH_MAX = 50;
 const TOKENS = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
@@ -13,9 +13,6 @@ function tokensOf(text) {
   }
   return text.match(TOKENS);
 }
-
-/** Return the JSON minified, or null if the text is not a JSON object or array. */
-export const packJson = (text) => tokensOf(text)?.join("") ?? null;
 
 /** Return the JSON pretty-printed, or null if it is not an object or array, or is nested too deeply. */
 export function layOut(text) {

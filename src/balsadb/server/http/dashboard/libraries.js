@@ -10,14 +10,13 @@
 // shown from its end: a list that is consumed there, or a record of the past.
 
 import {BULLMQ_FIELDS, RQ_FIELDS, bullmqJob, celeryJob, dramatiqJob, parsed, rqJob} from "./jobs.js";
-import {after, good, literal, run, scan} from "./redis.js";
+import {after, ask, good, literal, run, scan} from "./redis.js";
 
 const PAGES_MAX = 4, PAGE = 500, BULLMQ_PAGES_MAX = 100, BULLMQ_PAGE = 100;
 const KOMBU_SEPARATOR = "\x06\x16", PRIORITIES = [1, 2, 3, 4, 5, 6, 7, 8, 9];
 /** The exchanges through which workers are controlled and watched. */
 const NOT_TASKS = /(?:\.pidbox|\.celeryev)$/;
 
-const one = async (database, ...command) => good((await run([command], database))[0]);
 const part = (label, key, type, more = {}) => ({label, key, type, ...more});
 /** Return the start of a library's keys, with its colon: the user's prefix, or the library's own. */
 const spaceOf = (prefix, usual) => (prefix || usual).replace(/:?$/, ":");
@@ -34,14 +33,23 @@ async function collect(next) {
   return {names, partial: cursor !== "0"};
 }
 
+/**
+ * Return the queue of a binding, which joins a routing key, a pattern and a queue. The separator is the default
+ * or, as Celery's manual suggests, a colon, which the parts may have too. But the routing key is usually the
+ * queue's name, and the pattern is either empty or ^...$.
+ */
+function queueOf(binding) {
+  if (binding.includes(KOMBU_SEPARATOR)) return binding.split(KOMBU_SEPARATOR).at(-1);
+  return (/^(.*)::\1$/s.exec(binding) ?? /:\^.*?\$:(.*)$/s.exec(binding) ?? /::(.*)$/s.exec(binding) ?? /([^:]*)$/.exec(binding))[1];
+}
+
 const celery = {
   name: "Celery",
   async find(database, prefix) {
     const found = await collect((cursor) => scan(database, literal(prefix) + "_kombu.binding.*", {cursor}, PAGE, "set"));
     const tables = found.names.filter((key) => !NOT_TASKS.test(key)).slice(0, PAGE);
     const replies = tables.length ? await run(tables.map((key) => ["SSCAN", key, 0, "COUNT", PAGE]), database) : [];
-    // A binding is a routing key, a pattern and a queue. The separator is the default or, as Celery's manual suggests, a colon.
-    const names = replies.flatMap((reply) => good(reply)[1]).map((binding) => binding.split(binding.includes(KOMBU_SEPARATOR) ? KOMBU_SEPARATOR : ":").at(-1));
+    const names = replies.flatMap((reply) => good(reply)[1]).map(queueOf);
     // Jobs that workers have taken are in one hash for all queues. The empty name stands for it.
     return {names: names.length ? [...names, ""] : [], partial: found.partial, colons: replies.some((reply) => reply[1].some((binding) => !binding.includes(KOMBU_SEPARATOR)))};
   },
@@ -56,7 +64,7 @@ const rqKey = ({prefix}, id) => `${spaceOf(prefix, "rq")}job:${id}`;
 const rq = {
   name: "RQ",
   async find(database, prefix) {
-    const space = spaceOf(prefix, "rq"), found = await collect((cursor) => one(database, "SSCAN", space + "queues", cursor, "COUNT", PAGE));
+    const space = spaceOf(prefix, "rq"), found = await collect((cursor) => ask(database, "SSCAN", space + "queues", cursor, "COUNT", PAGE));
     return {...found, names: found.names.filter((key) => key.startsWith(space + "queue:")).map((key) => key.slice(`${space}queue:`.length))};
   },
   parts(prefix, name) {
@@ -67,7 +75,7 @@ const rq = {
   since: [(queue, id) => ["HGET", rqKey(queue, id), "enqueued_at"], Date.parse],
   async job(queue, {label}, element) {
     const id = label === "running" ? element.split(":")[0] : element;  // followed by the id of its execution
-    const fields = await one(queue.database, "HMGET", rqKey(queue, id), "enqueued_at", ...RQ_FIELDS);
+    const fields = await ask(queue.database, "HMGET", rqKey(queue, id), "enqueued_at", ...RQ_FIELDS);
     // The result of a finished job can be large. A user who may not read results still sees the job.
     const [results] = label === "finished" ? [] : await run([["XREVRANGE", `${spaceOf(queue.prefix, "rq")}results:${id}`, "+", "-", "COUNT", 1]], queue.database);
     return rqJob(id, fields, Array.isArray(results) ? results[0] : undefined);
@@ -78,7 +86,7 @@ const dramatiq = {
   name: "Dramatiq",
   async find(database, prefix) {
     const space = spaceOf(prefix, "dramatiq");
-    if (!await one(database, "EXISTS", space + "__heartbeats__")) return {names: []};
+    if (!await ask(database, "EXISTS", space + "__heartbeats__")) return {names: []};
     const found = await collect((cursor) => scan(database, literal(space) + "*.msgs", {cursor}, PAGE));
     return {...found, names: found.names.map((key) => key.slice(space.length).replace(/(?:\.DQ|\.XQ)?\.msgs$/, ""))};
   },
@@ -88,7 +96,7 @@ const dramatiq = {
     return [part("waiting", key, "list", {waits: true}), part("delayed", key + ".DQ.msgs", "hash"), part("dead", key + ".XQ", "zset", {reversed: true})];
   },
   since: [(queue, id) => ["HGET", queue.parts[0].key + ".msgs", id], (message) => parsed(message).message_timestamp],
-  job: async ({database}, {type, key}, element) => type === "hash" ? dramatiqJob(...element) : dramatiqJob(element, await one(database, "HGET", key + ".msgs", element)),
+  job: async ({database}, {type, key}, element) => type === "hash" ? dramatiqJob(...element) : dramatiqJob(element, await ask(database, "HGET", key + ".msgs", element)),
 };
 
 const bullmqKey = ({prefix, name}, end) => `${spaceOf(prefix, "bull")}${name}:${end}`;
@@ -118,7 +126,7 @@ const bullmq = {
       part("events", key("events"), "stream", {reversed: true})];
   },
   since: [(queue, id) => ["HGET", bullmqKey(queue, id), "timestamp"], Number],
-  job: async (queue, _, id) => bullmqJob(id, await one(queue.database, "HMGET", bullmqKey(queue, id), "timestamp", ...BULLMQ_FIELDS)),
+  job: async (queue, _, id) => bullmqJob(id, await ask(queue.database, "HMGET", bullmqKey(queue, id), "timestamp", ...BULLMQ_FIELDS)),
 };
 
 export const LIBRARIES = [celery, rq, dramatiq, bullmq];

@@ -2,17 +2,21 @@
 
 import {activity} from "./activity.js";
 import {cluster} from "./cluster.js";
-import {byId, make} from "./dom.js";
+import {showSizes} from "./databases.js";
+import {button, byId} from "./dom.js";
 import {indexes} from "./indexes.js";
 import {keys} from "./keys.js";
 import {queues} from "./queues.js";
-import {LoggedOut, post, settings} from "./redis.js";
+import {LoggedOut, post} from "./redis.js";
 import {shell} from "./shell.js";
 import {follow} from "./status.js";
 
-/** The views by name. `open` gets the rest of the URL fragment; the optional `told` gets each status update. */
+/**
+ * The views by name. `open` gets the rest of the URL fragment, the session, and whether the view was hidden
+ * until now. The optional `told` gets each status update.
+ */
 const VIEWS = {keys, queues, indexes, commands: shell, activity, cluster};
-let session = {}, begun = false;
+let session = {};
 
 function place() {
   const [name, ...rest] = location.hash.slice(1).split("/");
@@ -21,14 +25,14 @@ function place() {
 
 async function go() {
   const [name, rest] = place();
-  const closed = name !== "status" && session.login && session.user === null;
+  const closed = name !== "status" && session.login && session.user === null, wasHidden = byId(name).hidden;
   for (const section of document.querySelectorAll("main > section")) section.hidden = section.id !== (closed ? "login" : name);
   for (const link of document.querySelectorAll("#views a")) {
     if (link.hash === "#" + name) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
   if (closed) byId("login").querySelector("input").focus();
-  else if (name !== "status") await VIEWS[name].open(rest, session);
+  else if (name !== "status") await VIEWS[name].open(rest, session, wasHidden);
 }
 
 async function learn() {
@@ -38,23 +42,21 @@ async function learn() {
     setTimeout(learn, 2000);  // retry; the Status view already reports that the node is down
     return;
   }
-  if (!begun) [begun, settings.database] = [true, session.database ?? 0];
   byId("views").hidden = Boolean(session.problem);
   byId("closed").hidden = !session.problem;
   byId("closed").textContent = `Only the status is shown: ${session.problem}.`;
   const user = byId("user");
   user.hidden = !session.login || session.user === null;
-  const leave = make("button", "", "Log out");
-  leave.addEventListener("click", async () => { await post("logout", {}); location.reload(); });
+  const leave = button("Log out", async () => { await post("logout", {}); location.reload(); });
   user.replaceChildren(session.user || "", " ", leave);
   await go();
 }
 
 byId("login").querySelector("form").addEventListener("submit", async (event) => {
   event.preventDefault();
-  const form = event.target, problem = form.querySelector("[role=alert]"), button = form.querySelector("button");
+  const form = event.target, problem = form.querySelector("[role=alert]"), submit = form.querySelector("button");
   problem.textContent = "";
-  button.disabled = true;
+  submit.disabled = true;
   try {
     await post("login", {user: form.user.value, password: form.password.value});
     form.reset();
@@ -63,7 +65,7 @@ byId("login").querySelector("form").addEventListener("submit", async (event) => 
     problem.textContent = error.message;
     form.password.select();
   } finally {
-    button.disabled = false;
+    submit.disabled = false;
   }
 });
 
@@ -74,5 +76,10 @@ addEventListener("unhandledrejection", (event) => {
   location.reload();  // so that the next user sees none of this user's data
 });
 addEventListener("hashchange", go);
-follow((status) => { for (const view of Object.values(VIEWS)) if (view.told) view.told(status); });
+// What stays in view below the header needs its height, which depends on how its line wraps.
+new ResizeObserver(([{target}]) => document.body.style.setProperty("--header", target.offsetHeight + "px")).observe(document.querySelector("header"));
+follow((status) => {
+  showSizes(status.keys_by_database);
+  for (const view of Object.values(VIEWS)) view.told?.(status);
+});
 learn();

@@ -1,12 +1,12 @@
 // The form that adds, replaces and removes a member.
 
-import {make} from "./dom.js";
+import {make, problemLine} from "./dom.js";
 import {Refused, binary, good, run} from "./redis.js";
 
 const CHANGES = {ADD: "Add a node", REPLACE: "Replace a node", REMOVE: "Remove a node"};
 
 const change = make("select"), leaving = make("select"), id = make("input"), peers = make("input"), clients = make("input");
-const button = make("button"), said = make("p"), problem = make("p", "problem");
+const button = make("button"), said = make("p"), problem = problemLine();
 const label = (text, field) => {
   field.setAttribute("aria-label", text);  // otherwise the label would include a select's options
   return make("label", "", text, field);
@@ -18,7 +18,6 @@ Object.assign(id, {type: "number", min: 1, max: 65535, required: true});
 for (const field of [peers, clients]) Object.assign(field, {required: true, placeholder: "HOST:PORT", autocapitalize: "none", spellcheck: false});
 leaving.required = true;
 said.setAttribute("role", "status");
-problem.setAttribute("role", "alert");
 
 export const card = make("section", "card", make("h2", "", "Change the members"), form, said, problem);
 card.hidden = true;

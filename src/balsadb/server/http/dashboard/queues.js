@@ -3,7 +3,7 @@
 import {byId, count, drawing, make, span, when} from "./dom.js";
 import {streamEntry} from "./jobs.js";
 import {LIBRARIES} from "./libraries.js";
-import {Refused, TooLong, binary, good, run, shown, visible} from "./redis.js";
+import {Refused, TooLong, binary, good, isRefusal, run, shown, visible} from "./redis.js";
 import {otherOwner, pointers} from "./shards.js";
 
 const QUEUES_MAX = 200, JOBS_SHOWN = 10, BATCH = 500, FIND_MS = 30000, TREND_MS = 60000, LENGTHS_MS = 600000;
@@ -22,7 +22,6 @@ const hasStatus = new Promise((resolve) => { firstStatus = resolve; });
 const now = () => latest.time_ms + performance.now() - heard;
 const home = () => `#queues/${encodeURIComponent(prefix)}`;
 const addressOf = (queue, part) => `${home()}/${queue.database}/${encodeURIComponent(part.key)}`;
-const isRefusal = (error) => error instanceof Refused || error instanceof TooLong;
 const titleOf = (queue) => queue.name === "" ? "(any queue)" : shown(queue.name);
 
 async function runAll(commands, database) {
@@ -122,7 +121,7 @@ function row(queue) {
     return link;
   });
   const refusal = queue.parts.find((part) => part.refusal)?.refusal;
-  return make("tr", "", make("td", "", make("span", "name", titleOf(queue)), " ", make("span", "badge", queue.library.name + (queue.database ? `, database ${queue.database}` : ""))),
+  return make("tr", "", make("td", "", make("span", "name", titleOf(queue)), " ", make("span", "badge", `${queue.library.name}, database ${queue.database}`)),
     make("td", "number waiting", queue.waiting === null ? "" : count(queue.waiting)), make("td", "number oldest", queue.waiting === null ? "" : oldest(queue)),
     make("td", "trend", ...trend(queue)), make("td", "parts", ...links, ...(refusal ? [make("span", "problem", refusal)] : [])));
 }
@@ -184,7 +183,7 @@ async function openJobs(database, key) {
   box.hidden = !queue;
   if (!queue) return;
   const part = queue.parts.find((one) => one.key === key), reload = make("button", "", "Reload"), body = make("div", "", make("p", "quiet", "Loading…"));
-  const title = make("h2", "name", `${titleOf(queue)}: ${part.label}`);
+  const title = make("h2", "name", `${titleOf(queue)} in database ${database}: ${part.label}`);
   title.tabIndex = -1;
   reload.addEventListener("click", () => openJobs(database, key));
   box.replaceChildren(make("div", "tools", title, reload), body);

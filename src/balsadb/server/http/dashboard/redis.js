@@ -3,6 +3,7 @@
 // Keys and values are bytes. Here each is a binary string, with one character per byte, so that it can be
 // compared, sent as JSON and used as a Map key. `text` and `shown` make a binary string readable.
 
+export const NO_ANSWER = "This node does not answer.";
 const REPLY_PIECE = 8192, LOADING_MS = 300;
 /** A browser decompresses each chunk of input at once, and zlib data can grow a thousandfold. */
 const COMPRESSED_PIECE = 1024;
@@ -15,12 +16,14 @@ export const isElsewhere = (reply) => reply instanceof Refused && reply.message.
 export class LoggedOut extends Error {}
 /** The replies are too long to be sent at once. */
 export class TooLong extends Error {}
+/** Tell whether an exception is for the user to see, and not a bug or an ended login. */
+export const isRefusal = (error) => error instanceof Refused || error instanceof TooLong;
+/** Tell whether an error ends by itself, once the node or its cluster is back. */
+export const isPassing = ({message}) => message === NO_ANSWER || /^(TRYAGAIN|CLUSTERDOWN|LOADING|UNKNOWN) /.test(message);
 /** A RESP simple string, such as OK. */
 export class Status {
   constructor(text) { this.text = text; }
 }
-
-export const settings = {database: 0, sizes: Array(16).fill(0)};
 
 const encoder = new TextEncoder();
 const strict = new TextDecoder("utf-8", {fatal: true, ignoreBOM: true});
@@ -112,7 +115,7 @@ export async function post(path, body) {
     response = await fetch(path, {method: "POST", headers: {"Content-Type": "application/json", "X-BalsaDB": "1"}, body: JSON.stringify(body)});
     data = new Uint8Array(await response.arrayBuffer());
   } catch {
-    throw new Refused("This node does not answer.");
+    throw new Refused(NO_ANSWER);
   }
   if (response.ok) return data;
   const reason = lenient.decode(data);
@@ -126,10 +129,21 @@ const send = (commands, options) => loading(async () => {
   // The node closed the connection early. At its limit of clients, it sends one error for all commands.
   throw replies.at(-1) instanceof Refused ? replies.at(-1) : new Refused("This node did not answer every command.");
 });
-/** Run commands in the chosen database; return their replies, with a `Refused` for each error reply. */
-export const run = (commands, database = settings.database, listen_seconds = 0) => send(commands, {database, listen_seconds});
+/** Run commands in a database; return their replies, with a `Refused` for each error reply. */
+export const run = (commands, database, listen_seconds = 0) => send(commands, {database, listen_seconds});
+/** Have the node split and run a typed line, in the `state` that the line before it has returned. */
+export const runLine = (text, state) => loading(async () => {
+  const [[database, transaction, isCut], reply = new Refused("The node has closed the connection.")] = parse(await post("line", {text, ...state}));
+  return {state: {database, transaction}, reply, isCut};
+});
 /** Escape a binary string, so that a pattern matches it literally. */
 export const literal = (key) => key.replace(/[*?[\]\\]/g, "\\$&");
+/** Return the patterns that find what was typed into a search: a name's beginning, a pattern, or perhaps either. */
+export function patternsOf(typed) {
+  const bytes = binary(typed), prefix = literal(bytes) + "*";
+  if (!/[*?[]/.test(typed)) return [prefix];
+  return /[?[\\]/.test(typed) ? [prefix, bytes] : [bytes];
+}
 /** Return the first possible key after all those with a prefix, which ends in an ASCII character. */
 export const after = (prefix) => prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1);
 /** Run SCAN from a `cursor`, or `from` a key on; return the next cursor and the keys. */
@@ -138,8 +152,8 @@ export async function scan(database, match, {cursor = "0", from = ""}, size, typ
   return good(reply);
 }
 /** Run one command; returns its reply, or throws it when it is an error. */
-export async function ask(...command) {
-  const [reply] = await run([command]);
+export async function ask(database, ...command) {
+  const [reply] = await run([command], database);
   return good(reply);
 }
 export function good(reply) {
@@ -147,11 +161,17 @@ export function good(reply) {
   return reply;
 }
 
+/** Parse replies in RESP. Of one that is cut off, this returns the beginning. */
 function parse(data) {
   let at = 0;
   const line = () => {
     const end = data.indexOf(13, at), found = packed(data.subarray(at, end));
     at = end + 2;
+    return found;
+  };
+  const some = (size) => {
+    const found = [];
+    while (found.length < size && data.includes(13, at)) found.push(next());
     return found;
   };
   const next = () => {
@@ -166,11 +186,9 @@ function parse(data) {
         at += Number(head) + 2;
         return found;
       }
-      case "*": return head === "-1" ? null : Array.from({length: Number(head)}, next);
+      case "*": return head === "-1" ? null : some(Number(head));
       default: throw new Refused("This page does not understand the answer.");
     }
   };
-  const replies = [];
-  while (at < data.length) replies.push(next());
-  return replies;
+  return some(Infinity);
 }

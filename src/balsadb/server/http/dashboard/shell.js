@@ -1,24 +1,28 @@
 // The Commands view: a command line that completes commands, keywords and keys.
 
-import {byId, make} from "./dom.js";
-import {Refused, Status, TooLong, binary, isElsewhere, roughly, run, settings, shown} from "./redis.js";
+import {databaseIn} from "./databases.js";
+import {button, byId, folded, make} from "./dom.js";
+import {Refused, Status, binary, isElsewhere, isRefusal, literal, roughly, runLine, scan, shown} from "./redis.js";
 import {explain, ownShard} from "./shards.js";
-import {split} from "./words.js";
 
-const LINES_MAX = 200, OFFERED_MAX = 12, ELEMENTS_MAX = 500, HISTORY_MAX = 200;
-/** Commands that need a persistent connection; the dashboard opens a new connection for each line. */
-const LASTING = ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "MONITOR", "WATCH", "CLIENT TRACKING"];
+const LINES_MAX = 200, OFFERED_MAX = 12, HISTORY_MAX = 200, ANSWER_MAX = 50000;
 /** Commands that concern only the shard of this node. */
-const ADMINISTRATIVE = /^(CONFIG|INFO|LATENCY|RAFT|SLOWLOG|CLIENT (KILL|LIST|PAUSE|UNPAUSE)|SCRIPT (FLUSH|KILL))( |$)/i;
+const ADMINISTRATIVE = /^ *(CONFIG|INFO|LATENCY|RAFT|SLOWLOG|CLIENT +(KILL|LIST|PAUSE|UNPAUSE)|SCRIPT +(FLUSH|KILL))( |$)/i;
+/** Commands whose reply is a text of several lines. */
+const AS_TEXT = /^ *(INFO|CLIENT +LIST)( |$)/i;
 
-let commands = null, history = [], position = 0, queued = null, asked = 0;
+/** The database and the open transaction, as the node told them with its last answer. */
+let state = null;
+let commands = null, history = [], position = 0, asked = 0, pending = Promise.resolve();
+
+const promptOf = ({database, transaction}) => `database ${database}${transaction ? ", in MULTI" : ""} ›`;
 
 function build() {
-  const input = make("input"), form = make("form", "prompt", make("label", "", "›"), input, make("button", "", "Run"));
+  const input = make("input"), form = make("form", "prompt", make("label"), input, make("button", "", "Run"));
   Object.assign(input, {id: "line", autocapitalize: "none", spellcheck: false, autocomplete: "off"});
-  form.querySelector("label").htmlFor = "line";
+  Object.assign(form.querySelector("label"), {id: "prompt", htmlFor: "line"});
   input.setAttribute("aria-label", "Command");
-  input.setAttribute("aria-describedby", "syntax");
+  input.setAttribute("aria-describedby", "prompt syntax");
   const syntax = make("p", "quiet"), offers = make("div", "offers"), log = make("div", "log");
   syntax.id = "syntax";
   offers.id = "offers";
@@ -44,15 +48,15 @@ function build() {
 
 // --------------------------------------------------------------------------------------------- answers
 
-function say(line, reply, style = "") {
+function say(typed, style, ...reply) {
   const log = byId("answers");
-  log.append(make("div", "", make("p", "typed", `› ${line}`), make("pre", style, reply)));
+  log.append(make("div", "", make("p", "typed", typed), make("pre", style, ...reply)));
   while (log.children.length > LINES_MAX) log.firstChild.remove();
   log.scrollTop = log.scrollHeight;
 }
 
 /** Return a reply as redis-cli prints it. */
-export function printed(reply, indent = "") {
+function printed(reply, indent = "") {
   if (reply === null) return "(nil)";
   if (reply instanceof Status) return reply.text;
   if (reply instanceof Refused) return `(error) ${reply.message}`;
@@ -60,53 +64,52 @@ export function printed(reply, indent = "") {
   if (!Array.isArray(reply)) return `(integer) ${reply}`;
   if (!reply.length) return "(empty array)";
   const width = String(reply.length).length;
-  const lines = reply.slice(0, ELEMENTS_MAX).map((one, place) => {
+  const lines = reply.map((one, place) => {
     const head = `${String(place + 1).padStart(width)}) `;
     return (place ? indent : "") + head + printed(one, indent + " ".repeat(head.length));
   });
-  if (reply.length > ELEMENTS_MAX) lines.push(`${indent}… ${reply.length - ELEMENTS_MAX} more`);
   return lines.join("\n");
 }
 
-async function enter(input) {
-  const line = input.value.trim();
-  if (!line) return;
-  const words = split(binary(line));
+function enter(input) {
+  const line = input.value;
+  if (/^[ \t]*$/.test(line)) return;
   input.value = "";
   offer(input);
-  if (!/^(auth|hello|acl)\b/i.test(line)) history = [...history, line].slice(-HISTORY_MAX);
+  if (!/^\W*(auth|hello|acl)\b/i.test(line)) history = [...history, line].slice(-HISTORY_MAX);
   position = history.length;
-  if (words === null) return say(line, "(error) a quote is not closed, or something follows a closing quote", "bad");
+  inTurn(() => answer(line));
+}
+
+/** Do something after all lines that were entered before, since each of them may change the state. */
+function inTurn(does) {
+  const done = pending.then(does).then(() => {
+    byId("prompt").textContent = promptOf(state);
+    offer(byId("line"));
+  });
+  pending = done.catch(() => {});
+  return done.then();  // a promise without a handler, so that an ended login reloads the page
+}
+
+async function answer(line) {
+  const typed = `${promptOf(state)} ${line}`;
+  let reply, isCut;
   try {
-    say(line, ...await answer(words));
+    ({state, reply, isCut} = await runLine(line, state));
   } catch (error) {
-    if (!(error instanceof Refused || error instanceof TooLong)) throw error;
-    say(line, `(error) ${error.message}`, "bad");
+    if (!isRefusal(error)) throw error;
+    return say(typed, "bad", `(error) ${error.message}`);
   }
+  if (isElsewhere(reply)) return say(typed, "bad", explain(reply, state.database, `#commands/${state.database}`));
+  if (reply instanceof Refused) return say(typed, "bad", printed(reply));
+  const text = typeof reply === "string" && AS_TEXT.test(line) ? roughly(reply) : printed(reply);
+  say(typed, "", folded(text, ANSWER_MAX), isCut ? "\n(The command has run. Its reply is too long, and this is only the beginning.)" : "", shardNote(line));
 }
 
-/** Run a command. The page keeps the connection state itself: the selected database and an open MULTI. */
-async function answer(words) {
-  const name = words[0].toUpperCase(), full = words.slice(0, 2).join(" ").toUpperCase();
-  if (LASTING.includes(name) || LASTING.includes(full)) return ["(error) each line is a connection of its own here: use redis-cli or balsadb shell for this", "bad"];
-  if (name === "MULTI" && !queued) return queued = [], ["OK"];
-  if (name === "DISCARD" && queued) return queued = null, ["OK"];
-  if (queued && name !== "EXEC") return queued.push(words), ["QUEUED"];
-  const batch = queued ? [["MULTI"], ...queued, words] : [words];
-  queued = null;
-  const replies = await run(batch), reply = replies[replies.length - 1];
-  if (name === "SELECT" && reply instanceof Status) settings.database = Number(words[1]);
-  const refusal = replies.find(isElsewhere);
-  if (refusal) return [explain(refusal, settings.database, `#commands/${settings.database}`), "bad"];
-  const text = name === "INFO" && typeof reply === "string" || full === "CLIENT LIST" ? roughly(reply) : printed(reply);
-  return reply instanceof Refused ? [text, "bad"] : [text + shardNote(batch)];
-}
-
-/** Return a line that names the shard of administrative commands, if the cluster has several. */
-function shardNote(batch) {
-  const lines = batch.map((words) => words.join(" ")).filter((line) => ADMINISTRATIVE.test(line));
-  const shard = lines.length && ownShard();
-  const advice = lines.some((line) => /maxmemory/i.test(line)) ? "; balsadb shard limit sets and shows a database's limit over all its shards" : "";
+/** Return a line that names the shard of an administrative command, if the cluster has several. */
+function shardNote(line) {
+  const shard = ADMINISTRATIVE.test(line) && ownShard();
+  const advice = /maxmemory/i.test(line) ? "; balsadb shard limit sets and shows a database's limit over all its shards" : "";
   return shard ? `\n(only the shard ${shard}${advice})` : "";
 }
 
@@ -114,10 +117,10 @@ function shardNote(batch) {
 
 /** Show completions of the last word, and the command's syntax. */
 async function offer(input) {
-  const turn = ++asked, typed = input.value, words = typed.split(/\s+/), last = words[words.length - 1];
+  const turn = ++asked, typed = input.value, words = typed.split(/[ \t]+/), last = words[words.length - 1];
   const command = (commands || []).find(([name]) => name === words[0].toUpperCase());
   const sub = command && command[3].find(([name]) => name === (words[1] || "").toUpperCase());
-  byId("syntax").textContent = !command ? `Database ${settings.database}. Type a command; the arrow keys bring back earlier ones.`
+  byId("syntax").textContent = !command ? "Type a command; the arrow keys bring back earlier ones."
     : sub ? `${command[0]} ${sub[0]}: ${sub[1]}.` : `${command[0]} ${command[1]}: ${command[2]}.`;
   let found;
   if (words.length === 1) found = last ? (commands || []).map(([name]) => name).filter((name) => name.startsWith(last.toUpperCase()) && name !== last.toUpperCase()) : [];
@@ -126,32 +129,31 @@ async function offer(input) {
   else if (/^(key|source|destination)/.test(command[1]) && words.length === 2) found = await findKeys(last);
   else found = last ? [...new Set(command[1].match(/\b[A-Z][A-Z-]+\b/g))].filter((word) => word.startsWith(last.toUpperCase()) && !words.slice(1).includes(word)) : [];
   if (turn !== asked) return;
-  byId("offers").replaceChildren(...found.slice(0, OFFERED_MAX).map((word) => {
-    const one = make("button", "small", word);
-    one.type = "button";
-    one.addEventListener("click", () => {
-      input.value = typed.slice(0, typed.length - last.length) + word + " ";
-      input.focus();
-      offer(input);
-    });
-    return one;
-  }));
+  byId("offers").replaceChildren(...found.slice(0, OFFERED_MAX).map((word) => button(word, () => {
+    input.value = typed.slice(0, typed.length - last.length) + word + " ";
+    input.focus();
+    offer(input);
+  }, "small")));
 }
 async function findKeys(begun) {
   try {
-    const [reply] = await run([["SCAN", "0", "MATCH", binary(begun.replace(/[*?[\]\\]/g, "\\$&")) + "*", "COUNT", "1000"]]);
-    return Array.isArray(reply) ? reply[1].map((key) => shown(key)).map((key) => /[\s"']/.test(key) && key[0] !== '"' ? `"${key}"` : key).sort() : [];
+    const [, keys] = await scan(state.database, literal(binary(begun)) + "*", {}, 1000);
+    return keys.map((key) => shown(key, /[ "']/.test(key))).sort();
   } catch (error) {
-    if (error instanceof Refused || error instanceof TooLong) return [];
+    if (isRefusal(error)) return [];
     throw error;
   }
 }
 
 export const shell = {
-  async open([database]) {
-    if (Object.keys(settings.sizes).includes(database)) settings.database = Number(database);
-    if (!byId("line")) build();
+  async open([database], session) {
+    if (state === null) {
+      state = {database: session.database, transaction: ""};
+      build();
+    }
     byId("line").focus();
+    // A link from another shard's page names a database. It must not move an open transaction.
+    inTurn(() => { if (!state.transaction) state.database = databaseIn(database) ?? state.database; });
     commands ??= await (await fetch("commands")).json();
     offer(byId("line"));
   },

@@ -27,7 +27,8 @@ function figuresOf(status, id) {
   const peer = status.peers[id];
   return id === status.id ? status : peer && peer.age_ms !== null && peer.age_ms < FRESH_MS ? peer : null;
 }
-function reach(status, member) {
+/** Return whether a member answers, as {state, text, style}. */
+export function reach(status, member) {
   if (member.id === status.id) return {state: "self", text: "this node", style: ""};
   // A follower's connection to another follower stays open while that one hangs. Only the leader notices.
   const told = status.leader === status.id ? null : figuresOf(status, status.leader)?.silent_ms[member.id];

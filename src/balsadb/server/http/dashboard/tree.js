@@ -28,16 +28,19 @@ class Group {
   get folded() { return this.skipped || this.keys.size >= FOLD_MIN; }
 }
 
-/** The keys that begin with a prefix, as far as they have been read. With a `pattern` they are not grouped. */
+/** The keys that begin with a prefix, as far as they have been read. Those of `patterns` are not grouped. */
 export class Level {
   #single = new Set();
   #groups = new Map();
   #place = {cursor: "0"};
+  /** How many of the patterns are scanned to their end, and how often `read` has run. */
+  #finished = 0;
+  #reads = 0;
   done = false;
   loading = false;
 
-  constructor(database, prefix, type, pattern = null) {
-    Object.assign(this, {database, prefix, type, pattern});
+  constructor(database, prefix, type, patterns = null) {
+    Object.assign(this, {database, prefix, type, patterns});
   }
   get folders() { return [...this.#groups.values()].filter((group) => group.folded); }
   /** The keys that are in no folder. */
@@ -45,7 +48,7 @@ export class Level {
 
   /** Return the key's beginning up to the next separator; null if it belongs to no group. */
   #partOf(key) {
-    const at = this.pattern === null ? key.slice(this.prefix.length, PREFIX_MAX).search(SEPARATOR) : -1;
+    const at = this.patterns === null ? key.slice(this.prefix.length, PREFIX_MAX).search(SEPARATOR) : -1;
     return at < 0 ? null : key.slice(0, this.prefix.length + at + 1);
   }
   add(key) {
@@ -67,13 +70,27 @@ export class Level {
     return group.level = new Level(this.database, group.prefix, this.type);
   }
 
+  /** Return a new level that is read as far as this one, with the same folders unfolded. */
+  async renewed() {
+    const fresh = new Level(this.database, this.prefix, this.type, this.patterns);
+    do await fresh.read(); while (!fresh.done && fresh.#reads < this.#reads);
+    for (const [part, {level}] of this.#groups) {
+      const group = fresh.#groups.get(part);
+      if (level && group?.prefix === level.prefix) group.level = await level.renewed();
+    }
+    return fresh;
+  }
+  /** The keys that have a row, here or in an unfolded folder. */
+  get listed() { return [...this.keys, ...this.folders.flatMap((group) => group.level?.listed ?? [])]; }
+
   /** Scan until there are enough new rows or time is up, since a filter may match few keys. */
   async read() {
     const rows = () => this.folders.length + this.keys.length, enough = rows() + ROWS_MIN, until = performance.now() + SEARCH_MS;
+    const patterns = this.patterns ?? [literal(this.prefix) + "*"];
     do {
-      const [cursor, keys] = await scan(this.database, this.pattern ?? literal(this.prefix) + "*", this.#place, SCAN_COUNT, this.type);
+      const [cursor, keys] = await scan(this.database, patterns[this.#finished], this.#place, SCAN_COUNT, this.type);
       for (const key of keys) this.add(key);
-      this.done = cursor === "0";
+      this.done = cursor === "0" && ++this.#finished === patterns.length;
       this.#place = {cursor};
       const last = !this.done && keys.length ? this.#groups.get(this.#partOf(keys.at(-1))) : null;
       if (last?.folded) {
@@ -81,5 +98,6 @@ export class Level {
         this.#place = {from: after(last.prefix)};
       }
     } while (!this.done && rows() < enough && performance.now() < until);
+    this.#reads++;
   }
 }
