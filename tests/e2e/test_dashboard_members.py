@@ -76,7 +76,7 @@ def test_a_member_is_added_replaced_and_removed(opened):
 
         page.get_by_label("Node that leaves").select_option("1")
         submit(page, "Remove a node")
-        expect(page.locator("#cluster [role=alert]")).to_contain_text("ERR", timeout=SOON_MS)
+        expect(page.locator("#cluster form ~ [role=alert]")).to_contain_text("ERR", timeout=SOON_MS)
 
 
 @pytest.mark.parametrize(
