@@ -69,6 +69,12 @@ def test_a_conversation_goes_as_with_a_node(proxy, node_port, name, pipelined):
     assert converse(proxy.port, commands, pipelined) == converse(node_port, commands, True)
 
 
+def test_a_select_that_fails_in_a_transaction_does_not_undo_the_one_before_it(proxy, node_port):
+    commands = ["MULTI", "SELECT 2", "SET a 2", "SELECT 16", "SELECT x", "EXEC", "GET a"]
+    for port in node_port, proxy.port:
+        assert converse(port, commands, True)[-2] == b"$1\r\n2\r\n"
+
+
 def test_a_transaction_is_answered_command_by_command(proxy):
     with Wire(proxy.port) as wire, Wire(proxy.port) as other:
         assert wire.ask("MULTI") == b"+OK\r\n"

@@ -24,6 +24,7 @@ from balsadb.client.protocol.encoding import (
 )
 from balsadb.client.protocol.error_classes import fails_transaction, is_aborted_exec
 from balsadb.errors import AuthenticationError
+from balsadb.kv.protocol.numbers import is_database
 from balsadb.resp.decode import encode_command
 
 OK: Final = b"+OK\r\n"
@@ -49,7 +50,7 @@ class Transaction:
         self.administrative: list[list[bytes]] = []
         """Those of them whose shard the core must check."""
         self.select: list[bytes] | None = None
-        """The last SELECT, which stays in effect after EXEC."""
+        """The last valid SELECT, which stays in effect after EXEC; an invalid one if there is no other."""
         self.is_begun = False
         """True once the client has the reply to MULTI."""
         self.is_discarded = False
@@ -87,7 +88,8 @@ class Transaction:
         if route in (routes.QUICK_WRITE, routes.WRITE, routes.OTHER) and name not in (b"UNWATCH", b"XREAD"):
             self._writes = True
         if name == b"SELECT":
-            self.select = argv
+            if self.select is None or (len(argv) == 2 and is_database(argv[1])):
+                self.select = argv
         elif route in (routes.READ, routes.WRITE, routes.OTHER) and pin_for(argv) is not None:
             self.administrative.append(argv)
 

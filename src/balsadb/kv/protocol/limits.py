@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from typing import Final
 
 NO_LIMIT: Final = 1 << 60
+DATABASES: Final = 16
+"""Number of databases."""
 KEY_BYTES_MAX: Final = 64 * 1024
 """Maximum length of a key. A longer key can't be written, and reads as missing."""
 VALUE_BYTES_MAX: Final = 128 * 1024 * 1024

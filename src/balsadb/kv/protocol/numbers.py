@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from balsadb.kv.protocol.limits import SEQUENCE_MAX
+from balsadb.kv.protocol.limits import DATABASES, SEQUENCE_MAX
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -37,6 +37,12 @@ def sequence_number(text: bytes) -> int:
         return int(text)
     number = integer(text) or 0
     return number if number > 0 and (number <= _SMALL or number <= SEQUENCE_MAX) else 0
+
+
+def is_database(text: bytes) -> bool:
+    """Tell whether SELECT takes this argument."""
+    number = integer(text)
+    return number is not None and 0 <= number < DATABASES
 
 
 def integer(text: bytes) -> int | None:

@@ -14,6 +14,7 @@ from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.command_slots import NO_REVISION
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed
 from balsadb.kv.protocol.features import TYPES, features_at
+from balsadb.kv.protocol.numbers import is_database
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
 from balsadb.kv.protocol.wrappers import is_once, unwrap_once, wrap_transaction
 from balsadb.replica.requests.refusals import FORMING
@@ -89,7 +90,7 @@ class Transaction:
         self.failed = False
         """True after a rejected command: EXEC then discards everything, as in Redis."""
         self.select: list[bytes] | None = None
-        """The transaction's last SELECT, which stays in effect after EXEC."""
+        """The transaction's last valid SELECT, which stays in effect after EXEC."""
 
     def __len__(self) -> int:
         """Return how many commands are queued."""
@@ -190,7 +191,8 @@ class Transactions:
         if command.name == b"SELECT" and not self._watched:
             # SELECT makes the transaction a write, because only log entries can switch databases midway.
             transaction.writes = True
-            transaction.select = argv
+            if is_database(argv[1]):
+                transaction.select = argv
         elif command.name == b"CONFIG" and features_at(self._view.level).settings_in_transactions:
             config = transaction.config or QueuedConfig(self._state, self._view)
             transaction.config, answer = config, config.queue(argv)
