@@ -9,8 +9,8 @@ import redis
 
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
-from e2e.browser import SOON_MS, expect
-from e2e.test_dashboard_commands import PASSWORD, go
+from e2e.browser import SOON_MS, expect, go
+from e2e.test_dashboard_commands import PASSWORD
 from e2e.test_membership import status_of, voters
 from kit.waiting import wait_until
 
@@ -76,7 +76,7 @@ def test_a_member_is_added_replaced_and_removed(opened):
 
         page.get_by_label("Node that leaves").select_option("1")
         submit(page, "Remove a node")
-        expect(page.locator("#cluster [role=alert]")).to_contain_text("ERR", timeout=SOON_MS)
+        expect(page.locator("#cluster form ~ [role=alert]")).to_contain_text("ERR", timeout=SOON_MS)
 
 
 @pytest.mark.parametrize(
