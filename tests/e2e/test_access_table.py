@@ -198,6 +198,8 @@ def test_the_table(tmp_path, socket_path, certificates, password, tls, secret, h
                 "download": bool(site.http(caller, "GET", "/backup")),
                 "commands": b"classified"
                 in (site.http(caller, "POST", "/commands", {"commands": [["GET", "key"]]}) or b""),
+                "typed line": b"classified"
+                in (site.http(caller, "POST", "/line", {"text": "GET key"}) or b""),
             }
             assert admitted == dict.fromkeys(admitted, is_known), caller
             assert site.resp(caller, socket_path, False) == has_password

@@ -31,7 +31,7 @@ def test_with_tls_one_logs_in_types_edits_and_downloads_a_backup(opened, certifi
     settings = {"tls-cert": str(certificates / "server.pem"), "tls-key": str(certificates / "server.key")}
     cluster = LocalCluster(1, settings=settings, password=PASSWORD, tls=client_tls(certificates, shown=False))
     node = cluster.nodes[1]
-    cluster.settings["http-listen"] = f"0.0.0.0:{parse_address(node.http_address)[1]}"  # loopback has no TLS
+    cluster.settings["http-listen"] = f"127.1:{parse_address(node.http_address)[1]}"  # counts as reachable
     with cluster, BlockingClerk(cluster.servers, db=2, password=PASSWORD, tls=cluster.tls) as clerk:
         page = opened(node, scheme="https", ignore_https_errors=True)
         go(page, "commands")

@@ -37,4 +37,4 @@ def test_the_flags_of_an_abandoned_shard_wait_for_its_sweep():
     become(rig, Shard("half", 9, (1,), first_slot=8192, restarted=INDEX_GAP))
     assert due_settings(rig.machine, options) == []
     rig.do("RAFT.SHARD SERVERS a:1", "RAFT.SHARD SWEEP")
-    assert due_settings(rig.machine, options)[2:] == [b"maxmemory-db1", b"9000"]
+    assert due_settings(rig.machine, options)[-2:] == [b"maxmemory-db1", b"9000"]

@@ -91,8 +91,10 @@ class Challenge(msgspec.Struct, frozen=True, array_like=True):
 class Proof(msgspec.Struct, frozen=True, array_like=True):
     """The dialler's reply to a `Challenge`."""
 
-    proof: Annotated[bytes, Meta(min_length=32, max_length=64)]
-    """The result of `proof.caller_proof`. Two of them while the secret is a password that is changing."""
+    proof: Digest
+    """The result of `proof.caller_proof`."""
+    second: MaybeDigest = b""
+    """The same for the other password, while the secret is a password that is being changed."""
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True):

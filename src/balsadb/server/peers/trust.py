@@ -233,7 +233,7 @@ class Introduction:
             if not self._secrets:
                 raise self._untrusted("it asks for the proof of a shared secret (--peer-secret-file)")
             self._nonce = greeting.nonce
-            return Proof(b"".join(caller_proof(one, self.hello, greeting.nonce) for one in self._secrets))
+            return Proof(*(caller_proof(one, self.hello, greeting.nonce) for one in self._secrets))
         if not isinstance(greeting, Welcome | Refused):
             raise ProtocolError("the answer to a hello is no welcome")
         if not self._trust.needs_proof or self._is_proved(greeting):
@@ -299,7 +299,7 @@ class Reception:
         assert self._trust.secrets is not None
         for secret in chain.from_iterable(map(_spellings, self._trust.secrets.believed)):
             right = caller_proof(secret, hello, nonce)
-            if equal(proof.proof[: len(right)], right) or equal(proof.proof[len(right) :], right):
+            if equal(proof.proof, right) or equal(proof.second, right):
                 answer = self._answer(hello)
                 if isinstance(answer, Refused):
                     answer = answer.cut()
