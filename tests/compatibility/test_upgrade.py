@@ -213,6 +213,21 @@ def test_the_release_opens_what_this_version_has_written_beside_it(release, tmp_
         assert ask(older, 1, f"RAFT DIGEST {index}") == [index, digest]
 
 
+@pytest.mark.extra
+@pytest.mark.parametrize("version", [LAST])
+@pytest.mark.parametrize("has_secret", [False, True])
+def test_nodes_with_a_password_meet_those_of_the_last_release(release, tmp_path, has_secret):
+    (secret := tmp_path / "secret").write_text("s" * 64)
+    secret.chmod(0o600)
+    settings = {"peer-secret-file": str(secret)} if has_secret else {}
+    how = {"directory": tmp_path, "password": "the password", "settings": settings}
+    with LocalCluster(command=serve_of(release), **how) as older, closing(LocalCluster(**how)) as newer:
+        for node in older.nodes:
+            older.stop(node)
+            newer.start(node)
+            newer.wait_ready()  # which takes a connection in each direction
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("version", "later", "state", "records"),
