@@ -39,9 +39,11 @@ PACKAGES: Final[Mapping[str, str]] = {
     "redis-benchmark": "redis-tools",
     "redis-cli": "redis-tools",
     "redis-server": "redis-server",
+    "redis-server-6.2.6": "",  # the last one whose scripts ignore min-replicas-to-write
     "sh": "dash",
     "systemd-analyze": "systemd",  # judges the unit file; its package also runs it
     "valgrind": "valgrind",  # counts instructions
+    "valkey-server": "",  # a source of imports
 }
 """The package of Debian that has each program. Where there is none, .ci/install uses conda-forge."""
 ALSO: Final[Mapping[str, tuple[str, ...]]] = {
@@ -49,6 +51,8 @@ ALSO: Final[Mapping[str, tuple[str, ...]]] = {
     "gcc": ("cc",),
 }
 """Other names of a program."""
+SERVERS: Final = Path(__file__).resolve().parents[1] / ".venv-servers/bin"
+"""Where .ci/install links the servers that would hide Debian's `redis-server` if they were on the PATH."""
 LACKS: Final = "needs "
 """Begins the reason of a test that is skipped for lack of something."""
 
@@ -76,7 +80,7 @@ ABILITIES: Final[Mapping[str, Callable[[], bool]]] = {
 
 def find(name: str) -> str | None:
     """Return where a program is, or None."""
-    return next(filter(None, map(shutil.which, (name, *ALSO.get(name, ())))), None)
+    return next(filter(None, map(shutil.which, (name, *ALSO.get(name, ()), f"{SERVERS}/{name}"))), None)
 
 
 def require(name: str) -> str:

@@ -70,6 +70,19 @@ BREACHES = {
             ),
         ),
     ),
+    # Valkey announces `EXPIRE key 0` only as `expired`. Ignoring that is harmless unless events also decide.
+    "an import trusts events": Breach(
+        "tests/e2e/migration/test_oracle.py::test_status_0_means_equal_data[valkey-1]",
+        "status 0, but the data differs",
+        (
+            Edit("migration.live.following:Follower._record", 'event != b"keymiss"', 'event != b"expired"'),
+            Edit(
+                "migration.live.importing:import_",
+                "problem = find_problem(importer, progress)",
+                'importer.catch_up(); importer.catch_up_groups(); problem = ""',
+            ),
+        ),
+    ),
     "stale expiry entries stay": Breach(
         "tests/e2e/twin",
         "bytes on disk",

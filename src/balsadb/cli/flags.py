@@ -43,6 +43,15 @@ Database = Annotated[
         help="The database.  [default: that of a URL, or 0]",
     ),
 ]
+HttpPorts = Annotated[
+    str | None,
+    typer.Option(
+        "--from",
+        metavar="HOST:PORT,...",
+        envvar="BALSADB_FROM",
+        help="HTTP ports to take it from.  [default: those that the servers name, of followers first]",
+    ),
+]
 Without = Annotated[
     list[str] | None,
     typer.Option(

@@ -17,7 +17,7 @@ from balsadb.cli.bench.command import bench
 from balsadb.cli.certs import command as certs
 from balsadb.cli.contact import with_contact
 from balsadb.cli.failing import FAILED, NO_ANSWER, sentences
-from balsadb.cli.flags import Database, Json, Seconds, Without
+from balsadb.cli.flags import Database, HttpPorts, Json, Seconds, Without
 from balsadb.cli.member import command as member
 from balsadb.cli.migration import export, import_
 from balsadb.cli.proxy import proxy
@@ -318,15 +318,7 @@ app.command()(member.transfer)
 def backup(
     file: Annotated[str, typer.Argument(metavar="FILE", show_default=False)],
     contact: Contact,
-    source: Annotated[
-        str | None,
-        typer.Option(
-            "--from",
-            metavar="HOST:PORT,...",
-            envvar="BALSADB_FROM",
-            help="HTTP ports to take it from.  [default: those that the servers name, of followers first]",
-        ),
-    ] = None,
+    source: HttpPorts = None,
     timeout: Silence = 90.0,
     verify: Annotated[
         bool, typer.Option("--verify", envvar="BALSADB_VERIFY", help="Check a file that is there, instead.")

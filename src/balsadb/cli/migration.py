@@ -10,7 +10,7 @@ import typer
 
 from balsadb.cli.contact import with_contact
 from balsadb.cli.failing import FAILED
-from balsadb.cli.flags import Seconds, Without
+from balsadb.cli.flags import HttpPorts, Seconds, Without
 from balsadb.cli.signals import stopped_like_ctrl_c
 from balsadb.client.config.resolution import find_target
 from balsadb.client.tools.contact import Contact
@@ -83,8 +83,8 @@ def import_(
 ) -> None:
     """Copy all data from a running Redis or Valkey, which may stay in use, or from its RDB or AOF files.
 
-    A running source is compared with this cluster at the end. The exit status is 0 only if everything was
-    copied.
+    The exit status is 0 only if everything was copied. A running source is compared with this cluster at the
+    end, and its clients must not write during that comparison.
 
     \b
     balsadb import redis://old:6379
@@ -129,21 +129,23 @@ def export(
             help="The server that is to load the file, such as redis-6.2, redis-8.8 or valkey-9.1.",
         ),
     ] = None,
+    source: HttpPorts = None,
     without: Without = None,
     timeout: Seconds = 60.0,
 ) -> None:
     """Write all keys and functions to an RDB file that Redis or Valkey can load.
 
-    Keys are read at different times. For a point-in-time export, restore a backup and export that cluster.
+    The file has the data of one moment. It is made from a snapshot, which is fetched as for a backup.
 
     \b
     balsadb export dump.rdb
     balsadb export dump.rdb --for valkey-9.1
     """
+    from balsadb.cli.backup.source import Sources
     from balsadb.migration.files import export as run
 
     with stopped_like_ctrl_c():
-        is_whole = run(file, contact, timeout, server, without or ())
+        is_whole = run(file, Sources(source, contact, timeout, without or ()).state, server)
     if not is_whole:
         raise typer.Exit(FAILED)
 

@@ -7,6 +7,7 @@ target.py         the BalsaDB cluster
 failures.py       what could not be copied
 slices.py         values that are too large for DUMP and RESTORE
 stream_groups.py  the consumer groups of streams that are copied in slices
+lapsing.py        what is left of a value at a given time
 batches.py        batching by size
 progress.py       progress bars
 """

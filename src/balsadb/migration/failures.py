@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from itertools import islice
 from typing import Final
 
@@ -21,7 +21,7 @@ class Failures:
         self.keys: dict[tuple[int, bytes], str] = {}
         """Why each key could not be copied, by (source database, key)."""
         self.more = 0
-        """Number of failures beyond `KEYS_MAX`. Their keys are not recorded, so retries never reduce it."""
+        """Number of failures beyond `KEYS_MAX`."""
         self._others: list[str] = []
 
     def __bool__(self) -> bool:
@@ -38,11 +38,6 @@ class Failures:
     def add_other(self, what: str, reason: str) -> None:
         """Record that something other than a key was not copied; `what` is a phrase like "the functions"."""
         self._others.append(f"{what}: {reason}")
-
-    def forget(self, database: int, keys: Iterable[bytes]) -> None:
-        """Clear earlier failures of keys that were retried."""
-        for key in keys if self.keys else ():
-            self.keys.pop((database, key), None)
 
     def report(self) -> None:
         """Print the failures to stderr."""

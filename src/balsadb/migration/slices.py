@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -11,7 +12,7 @@ import msgspec
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, JsonText, Scores
-from balsadb.kv.store.pages import JSON, LIST, SET, TYPE_NAMES
+from balsadb.kv.store.pages import JSON, LIST, TYPE_NAMES
 from balsadb.kv.types.streams import show_id
 from balsadb.migration import stream_groups
 from balsadb.migration.batches import Command, batches, size_of
@@ -151,24 +152,6 @@ _READERS: Final[dict[str, _Reader]] = {
 }
 
 
-def read(kind: str, ask: Ask, key: bytes) -> Content:
-    """Return a whole collection. Raises CommandError."""
-    value = fetch(kind, ask, key)
-    items = list(value.items)
-    if value.stream is not None:
-        value.stream.entries = [(stream_groups.parse_id(item[0]), list(item[1:])) for item in items]
-        return value.stream
-    if kind == DOCUMENT:
-        return JsonText(items[0][0] if items else b"")
-    if kind == "zset":
-        return Scores(list({member: float(score) for score, member in items}.items()))
-    if kind == "hash":
-        expiring = {field: int(time) for field, _, time in items if time}
-        return Fields(list({field: value for field, value, _ in items}.items()), expiring)
-    elements = [element for (element,) in items]
-    return Elements(LIST, elements) if kind == "list" else Elements(SET, list(dict.fromkeys(elements)))
-
-
 def of_content(content: Content) -> Value:
     """Convert a decoded value into a `Value`. Raises CommandError."""
     match content:
@@ -243,6 +226,16 @@ def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
     if value.stream is None:
         return True
     return stream_groups.comparable(value.stream) == stream_groups.comparable(stream_groups.read(here, key))
+
+
+def has_lasting_fields(there: Ask, here: Ask, key: bytes, horizon: Callable[[], int]) -> bool:
+    """Return whether a hash has `here` all its fields of `there` that expire after `horizon()`, or never."""
+    for items in _slices(fetch("hash", there, key)):
+        firsts = [item[0] for item in items]
+        lacking = set(items).difference(_with_expiry(here, key, firsts, here("HMGET", key, *firsts)))
+        if lacking and max(int(time) if time else math.inf for _, _, time in lacking) > horizon():
+            return False
+    return True
 
 
 def _has(kind: str, ask: Ask, key: bytes, items: list[Item], start: int) -> bool:

@@ -87,14 +87,12 @@ class Target:
     def databases_with_keys(self) -> set[int]:
         """Return the databases that are not empty, of all shards."""
         keyspace = parse_info(self.clerk(0).execute("INFO", "keyspace"))
-        split_off = {number for shard in self.shards().shards[1:] for number in shard.databases}
-        found = {int(name.removeprefix("db")) for name in keyspace} - split_off
-        for number in split_off:
-            if (count := self.run(number, [["DBSIZE"]])[0]) and isinstance(count, int):
-                found.add(number)
-        return found
+        split_off = {number for shard in self._shards().shards[1:] for number in shard.databases}
+        listed = {int(name.removeprefix("db")) for name in keyspace}  # INFO may count removed keys
+        counts = {number: self.run(number, [["DBSIZE"]])[0] for number in listed | split_off}
+        return {number for number, count in counts.items() if count and isinstance(count, int)}
 
-    def shards(self) -> ShardMap:
+    def _shards(self) -> ShardMap:
         """Return the shards with their databases and slots; an empty map if no server names any."""
         for address in self._contact.addresses:
             try:

@@ -2,6 +2,7 @@
 
 import shlex
 
+from balsadb.cli.backup.source import Sources
 from balsadb.client.tools.contact import Contact
 from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.rdb.payload import write_string
@@ -71,5 +72,9 @@ def import_bytes(cluster, directory, data, resume=False, **more):
     return import_path(cluster, directory / "file", resume, **more)
 
 
+def sources(cluster):
+    return Sources(None, Contact(cluster.servers[0]), PATIENCE_SECONDS, ())
+
+
 def export(cluster, path, server=None):
-    return files.export(str(path), Contact(cluster.servers[0]), PATIENCE_SECONDS, server)
+    return files.export(str(path), sources(cluster).state, server)

@@ -5,6 +5,13 @@ import subprocess
 import sys
 from contextlib import contextmanager
 
+from balsadb.client.tools.contact import Contact
+from balsadb.migration.live import importing
+from balsadb.migration.live.login import Login
+from balsadb.migration.live.source import Source
+from balsadb.migration.selection import EVERYTHING
+from balsadb.migration.target import Target
+
 PATIENCE_SECONDS = 120.0
 
 
@@ -41,6 +48,16 @@ def command(cluster, old, *flags):
 def run(cluster, old, *flags):
     words = command(cluster, old, *flags)
     return subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
+
+
+def ends(cluster, url, selection=EVERYTHING):
+    target = Target(Contact(cluster.servers[0]), PATIENCE_SECONDS)
+    return Source(Login.of(url), PATIENCE_SECONDS), target, selection
+
+
+def import_(cluster, url, resume=False, selection=EVERYTHING):
+    """Import in this process, in which a test may have changed limits."""
+    return importing.import_(*ends(cluster, url, selection), resume, False)
 
 
 def url_without(client, *permissions):

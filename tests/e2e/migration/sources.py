@@ -70,10 +70,10 @@ def redis_cluster(directory, program=None):
 
 
 @contextlib.contextmanager
-def replica_of(master, directory):
+def replica_of(master, directory, program=None):
     master.client.config_set("repl-diskless-sync-delay", 0)
     master.client.config_set("repl-ping-replica-period", 1)
-    with Redis(directory / "replica", "--replicaof", "127.0.0.1", master.port) as replica:
+    with Redis(directory / "replica", "--replicaof", "127.0.0.1", master.port, program=program) as replica:
         wait_until(lambda: replica.client.info("replication")["master_link_status"] == "up", PATIENCE_SECONDS)
         yield replica
 

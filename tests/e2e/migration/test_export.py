@@ -1,32 +1,33 @@
 """`balsadb export`."""
 
 import os
+from contextlib import ExitStack, contextmanager
 
 import pytest
 import redis as redis_py
 
 from balsadb.client.blocking import BlockingClerk
-from balsadb.client.config.credentials import make_credentials
-from balsadb.client.tools.contact import Contact
 from balsadb.errors import UsageError
 from balsadb.kv.rdb.payload import unseal
 from balsadb.migration import files
-from balsadb.migration.files import exporting
-from balsadb.migration.files.rdb_writing import new_file
+from balsadb.migration.files.rdb_writing import Writer, new_file
 from balsadb.migration.live import copying
-from balsadb.migration.target import Target
+from balsadb.testing import LocalCluster
 from e2e.migration.made_files import (
     FAR_MS,
     LIBRARY,
-    PATIENCE_SECONDS,
     export,
     import_path,
     key,
     rdb,
     select,
+    sources,
     text,
 )
 from e2e.migration.migrating import fill, url_without
+from e2e.splits import split
+from e2e.test_backup import balsadb
+from kit.waiting import wait_until
 from kv.dumped import LATER
 from real_redis import real_redis
 
@@ -89,43 +90,59 @@ def test_a_server_that_is_not_known_is_refused(cluster, tmp_path, server):
         export(cluster, tmp_path / "dump.rdb", server)
 
 
-def test_functions_that_the_user_may_not_read_are_named(new, tmp_path, capsys):
-    new.set("a", "1")
-    contact = Contact(url_without(new, "-function", "-memory"), make_credentials("few", "secret"))
-    assert not files.export(str(tmp_path / "out.rdb"), contact, PATIENCE_SECONDS)
-    assert text("a", b"1") in (tmp_path / "out.rdb").read_bytes()
-    assert "not exported: the functions: NOPERM" in capsys.readouterr().err
+def test_a_user_who_may_not_read_every_key_gets_no_file(tmp_path):
+    with LocalCluster(1, password=(password := "our long secret word")) as cluster:
+        client = redis_py.Redis.from_url(f"redis://{cluster.servers[0]}", password=password)
+        done = balsadb("export", tmp_path / "out.rdb", "--servers", url_without(client, "resetkeys", "~b"))
+    assert (done.returncode, "NOPERM" in done.stderr, os.listdir(tmp_path)) == (1, True, []), done.stderr
 
 
-def test_no_key_comes_twice_when_a_scan_goes_back(cluster, new, tmp_path, monkeypatch):
-    """As it does on a node that does not know the cursor."""
-    new.mset({f"key{number:02}": "1" for number in range(30)})
-    execute, cursors = BlockingClerk.execute, []
+def test_each_job_is_in_the_file_once_although_jobs_move_at_every_step(cluster, new, tmp_path, monkeypatch):
+    new.rpush("waiting", *range(100))
+    new.rpush("active", "first")
+    new.mset({f"page {number}": 1 for number in range(50)})
+    add_key = Writer.add_key
 
-    def forgetful(clerk, *words):
-        if words[0] == "SCAN":
-            cursors.append(words[1])
-            words = ("SCAN", int(words[1]) ^ (len(cursors) == 3), *words[2:])
-        return execute(clerk, *words)
+    def add_and_move(*arguments):
+        add_key(*arguments)
+        new.lmove("waiting", "active")
 
-    monkeypatch.setattr(exporting, "SCAN_KEYS_MAX", 7)
-    monkeypatch.setattr(BlockingClerk, "execute", forgetful)
+    monkeypatch.setattr(Writer, "add_key", add_and_move)
     assert export(cluster, tmp_path / "dump.rdb")
-    keys = [text(f"key{number:02}", b"1") for number in range(30)]
-    assert (tmp_path / "dump.rdb").read_bytes() == rdb(select(0), *keys, header=b"REDIS0009")
-    assert len(cursors) == 7
+    assert new.llen("active") == 53
+    with real_redis(tmp_path) as port, redis_py.Redis(port=port) as again:
+        assert (again.llen("waiting"), again.llen("active")) == (100, 1)
 
 
-def test_a_key_that_expires_while_it_is_read_does_not_live_for_ever(cluster, new, tmp_path, monkeypatch):
-    new.set("a", "1", pxat=FAR_MS)
-    run = Target.run
+def test_shards_are_of_one_moment_only_if_no_client_writes_between_their_snapshots(tmp_path, capsys):
+    """Keys that expire don't matter."""
+    with LocalCluster(1) as home, ExitStack() as stack:
+        split(home, "cache", 1)
+        here, there = (stack.enter_context(BlockingClerk(home.servers, db=number)) for number in (0, 1))
+        here.execute("SET", "job", 1)
+        rounds = []
 
-    def expiring(target, database, commands):
-        return [-2 if reply == FAR_MS else reply for reply in run(target, database, commands)]
+        def export_with(name, write):
+            @contextmanager
+            def fetch(work):
+                with sources(home).state(work) as state:
+                    rounds.append(name)
+                    write()
+                    yield state
 
-    monkeypatch.setattr(Target, "run", expiring)
-    assert export(cluster, tmp_path / "dump.rdb")
-    assert (tmp_path / "dump.rdb").read_bytes() == rdb(header=b"REDIS0009")
+            return files.export(str(tmp_path / name), fetch)
+
+        def come_and_go():
+            there.execute("SET", "job", 1)
+            there.execute("DEL", "job")
+
+        assert not export_with("busy", come_and_go)
+        assert "NOT OF ONE MOMENT" in capsys.readouterr().err
+        there.execute("SET", "brief", 1, "PX", 1_000)
+        assert export_with("quiet", lambda: wait_until(lambda: not there.execute("EXISTS", "brief")))
+    assert rounds[:5] == ["busy"] * 3 + ["quiet"] * 2
+    assert (tmp_path / "quiet").read_bytes() == rdb(select(0), text("job", b"1"), header=b"REDIS0009")
+    assert sorted(os.listdir(tmp_path)) == ["busy", "quiet"]
 
 
 def test_two_exports_do_not_share_a_file(cluster, tmp_path):
@@ -134,11 +151,11 @@ def test_two_exports_do_not_share_a_file(cluster, tmp_path):
     assert os.listdir(tmp_path) == ["dump.rdb"]
 
 
-def test_a_large_collection_is_read_in_slices(cluster, new, tmp_path, monkeypatch):
-    monkeypatch.setattr(exporting, "DUMP_BYTES_MAX", 10_000)
+def test_values_of_many_pages_are_whole(cluster, new, tmp_path):
     new.rpush("l", *range(14_000))
-    new.set("s", b"x" * 20_000)
+    new.set("s", b"x" * 2_000_000)
+    new.append("s", b"y")
     assert export(cluster, tmp_path / "dump.rdb")
     new.flushall()
     assert import_path(cluster, tmp_path / "dump.rdb")
-    assert (new.llen("l"), new.lindex("l", -1), new.strlen("s")) == (14_000, b"13999", 20_000)
+    assert (new.llen("l"), new.lindex("l", -1), new.strlen("s")) == (14_000, b"13999", 2_000_001)

@@ -24,7 +24,7 @@ STEPS = {
     "listing": lambda command, seen: command[0] == b"SCAN" and seen == 1,
     "copying": lambda command, seen: command[0] == b"DUMP" and seen == 600,
     "in a large list": lambda command, seen: command[0] == b"LRANGE" and seen == 3,
-    "comparing": lambda command, seen: command[0] == b"DUMP" and seen == KEYS + 100,
+    "comparing": lambda command, seen: command[0] == b"GET" and seen == 100,
     "functions": lambda command, seen: command[0] == b"FUNCTION",
 }
 """Whether a command to the source, after so many of its name, is the moment of the fault."""

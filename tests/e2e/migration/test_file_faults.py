@@ -64,8 +64,8 @@ FAULTS = {
     "functions are refused": Fault(permissions="-function"),
     "deadlines are refused": Fault(permissions="-pexpiretime -time"),
 }
-STEPS = {"rdb": 4, "aof": 4, "export": 5}
-"""Pipelines of each command."""
+STEPS = {"rdb": 4, "aof": 4, "export": 3}
+"""The steps of each command that get a fault."""
 SHORT = {
     ("rdb", "the node is killed", 3),
     ("rdb", "some keys are refused", 1),
@@ -73,10 +73,10 @@ SHORT = {
     ("aof", "the disk is full", 1),
     ("aof", "SIGTERM", 3),
     ("aof", "SIGKILL", 3),
-    ("export", "the node is frozen", 4),
+    ("export", "the node is frozen", 1),
     ("export", "the disk is full", 3),
-    ("export", "SIGTERM", 4),
-    ("export", "SIGKILL", 5),
+    ("export", "SIGTERM", 2),
+    ("export", "SIGKILL", 3),
     ("export", "some keys are refused", 1),
 }
 """The rows that CI tries."""

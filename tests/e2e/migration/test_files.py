@@ -21,6 +21,7 @@ from e2e.migration.made_files import (
     MODULE,
     PATIENCE_SECONDS,
     aux,
+    export,
     import_bytes,
     key,
     rdb,
@@ -54,7 +55,7 @@ def test_files_of_redis_are_read_and_written(cluster, old, new, tmp_path, monkey
         assert old.pexpiretime(name) == new.pexpiretime(name)
     exported = tmp_path / "new"
     exported.mkdir()
-    files.export(str(exported / "dump.rdb"), contact, 10.0)
+    assert export(cluster, exported / "dump.rdb")
     with real_redis(exported) as port:
         again = redis_py.Redis(port=port)
         assert again.dbsize() == old.dbsize()

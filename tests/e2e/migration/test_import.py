@@ -10,23 +10,21 @@ import pytest
 import redis as redis_py
 
 from balsadb import BlockingClerk
-from balsadb.client.tools.contact import Contact
 from balsadb.errors import CommandError
 from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.migration import failures, slices
-from balsadb.migration.live import copying, importing
+from balsadb.migration.live import copying
 from balsadb.migration.live.importer import Importer
-from balsadb.migration.live.login import Login
-from balsadb.migration.live.source import Source
 from balsadb.migration.progress import show_progress
-from balsadb.migration.selection import Selection
 from balsadb.migration.target import Target
 from e2e.migration.contents import contents
 from e2e.migration.migrating import (
     PATIENCE_SECONDS,
     command,
+    ends,
     fill,
     following,
+    import_,
     port_of,
     run,
     url_of,
@@ -36,19 +34,6 @@ from kit.waiting import wait_until
 
 MANY = 300
 """Elements of a collection that is copied in slices here."""
-
-
-def ends(cluster, url):
-    return (
-        Source(Login.of(url), PATIENCE_SECONDS),
-        Target(Contact(cluster.servers[0]), PATIENCE_SECONDS),
-        Selection(),
-    )
-
-
-def import_(cluster, url, resume=False):
-    """Import in this process, in which a test may have changed limits."""
-    return importing.import_(*ends(cluster, url), resume, False)
 
 
 def test_everything_comes_over_and_is_compared(cluster, old, new):
@@ -127,9 +112,10 @@ def test_clients_go_on_meanwhile(cluster, old, new):
     assert new.lrange("list", 0, -1) == old.lrange("list", 0, -1)
 
 
-def test_a_switchover_copies_the_last_changes_and_does_not_read_all_values(cluster, old, new):
+def test_a_switchover_copies_the_last_changes_and_compares_once(cluster, old, new):
     fill(old, 20)
     old.mset({f"early {number}": "1" for number in range(1_000)})
+    wait_until(lambda: old.time()[0] > old.info()["rdb_last_save_time"], PATIENCE_SECONDS)
     with following(cluster, old) as process:
         dumps = old.info("commandstats")["cmdstat_dump"]["calls"]
         old.mset({f"late {number}": "1" for number in range(10_000)})
@@ -141,7 +127,7 @@ def test_a_switchover_copies_the_last_changes_and_does_not_read_all_values(clust
     old.client_unpause()
     assert sorted(new.scan_iter(count=500)) == sorted(old.keys())
     assert new.xpending("stream", "group")["pending"] == 9
-    assert old.info("commandstats")["cmdstat_dump"]["calls"] - dumps < 10_100
+    assert old.info("commandstats")["cmdstat_dump"]["calls"] - dumps < 10_000 + 11_100
 
 
 @pytest.mark.parametrize(
@@ -187,7 +173,7 @@ def test_a_key_with_terminal_escapes_stays_text(cluster, old, new):
 def test_a_long_pass_keeps_up_with_changes(cluster, old, new, monkeypatch):
     """More keys change during the copy than are remembered, and yet no change is missed."""
     monkeypatch.setattr("balsadb.migration.live.importer.PASSED_GROUPS", 1)
-    monkeypatch.setattr("balsadb.migration.live.following.CHANGED_MAX", 300)
+    monkeypatch.setattr("balsadb.migration.live.key_set.BYTES_MAX", 33_000)
     old.mset({f"key {number}": "old" for number in range(3_000)})
     numbers, copy = iter(range(3_000)), copying.Copier.copy
 
@@ -199,8 +185,8 @@ def test_a_long_pass_keeps_up_with_changes(cluster, old, new, monkeypatch):
     monkeypatch.setattr(copying.Copier, "copy", copy_and_change)
     with closing(Importer(*ends(cluster, url_of(old)))) as importer:
         assert importer.follow() == ""
-        importer.copy(show_progress(), is_new=True)
-        assert not importer.has_gap()
+        importer.copy(show_progress())
+        assert not importer.take_gap()
     keys = old.keys()
     assert old.mget(keys).count(b"new") > 1_000
     assert new.mget(keys) == old.mget(keys)
@@ -211,6 +197,7 @@ def test_a_key_that_goes_here_after_it_was_copied_is_copied_again(cluster, old, 
     compare = Importer.compare
 
     def delete_and_compare(importer, progress):
+        monkeypatch.undo()
         new.delete("goes")
         return compare(importer, progress)
 
@@ -240,37 +227,10 @@ def test_keys_that_keep_going_here_fail_the_import(cluster, old, new, monkeypatc
 
     monkeypatch.setattr(Target, "write", write_and_evict)
     assert not import_(cluster, url_of(old))
-    assert "Keys disappear here after they are copied: 1 " in capsys.readouterr().out
-
-
-def test_keys_that_are_new_or_have_expired_are_neither_lost_nor_changing(cluster, old, new):
-    old.set("brief", "1")
-    with closing(Importer(*ends(cluster, url_of(old)))) as importer:
-        assert importer.follow() == ""
-        old.set("new", "1")
-        old.pexpire("brief", 300)
-        assert importer.restore() == 0
-        wait_until(lambda: not old.exists("brief"), PATIENCE_SECONDS)
-        assert importer.catch_up() == 0
-    assert new.keys() == [b"new"]
-
-
-@pytest.mark.parametrize("step", ["compare", "catch_up_groups"])
-def test_a_change_whose_event_is_lost_is_copied_or_told(cluster, old, new, monkeypatch, capsys, step):
-    """After the comparison of a key there is another one; at the very end the import says what may be."""
-    old.mset({"flushed": "1", "changed": "old"})
-    done, original = [], getattr(Importer, step)
-
-    def then_change(*arguments):
-        found = original(*arguments)
-        if not done:
-            done.append(old.pipeline().flushdb().set("changed", "new").execute())
-        return found
-
-    monkeypatch.setattr(Importer, step, then_change)
-    is_same = import_(cluster, url_of(old))
-    assert is_same == (step == "compare") == (new.keys() == [b"changed"])
-    assert ("may be missing" in capsys.readouterr().out) != is_same
+    assert (
+        "Keys that differed: 1. Stop the clients that write to either side, raise maxmemory"
+        in capsys.readouterr().out
+    )
 
 
 def test_a_comparison_ends_although_new_keys_come_ahead_of_it(cluster, old, new, monkeypatch):
@@ -287,7 +247,7 @@ def test_a_comparison_ends_although_new_keys_come_ahead_of_it(cluster, old, new,
     monkeypatch.setattr(Importer, "catch_up", write_and_catch_up)
     with closing(Importer(*ends(cluster, url_of(old)))) as importer:
         assert importer.follow() == ""
-        importer.copy(show_progress(), is_new=True)
+        importer.copy(show_progress())
         importer.compare(show_progress())
     assert old.dbsize() < 500
 
@@ -310,41 +270,41 @@ def test_large_values_differ_by_deadlines_of_fields_and_by_owners_of_entries(clu
             assert not slices.is_equal(kind, one.execute, other.execute, kind.encode())
 
 
-def test_functions_that_are_refused_and_databases_that_are_left_are_named(cluster, old, new):
+def test_functions_that_are_refused_are_named(cluster, old, new):
     library = "#!lua name={}\nredis.register_function('same', function() return 1 end)"
     old.function_load(library.format("theirs"))
     new.function_load(library.format("ours"))
-    redis_py.Redis(port=port_of(new), db=5).set("ours", "1")
     done = run(cluster, old)
     new.function_flush()
     assert done.returncode == 1
     assert "not copied: the functions: ERR Function same already exists" in done.stderr
-    assert "Database 5 has keys here and none in the source" in done.stdout
 
 
-@pytest.mark.parametrize("mended", [False, True])
-def test_failures_beyond_those_that_are_remembered_are_counted(
-    cluster, old, new, monkeypatch, capsys, mended
-):
-    """The import fails also when all keys that it remembers have gone from the Redis."""
+@pytest.mark.parametrize("flags", [(), ("--continue",), ("--continue", "--from-db", "5")])
+def test_a_database_that_has_keys_only_here_is_refused(cluster, old, new, flags):
+    old.set("theirs", "1")
+    redis_py.Redis(port=port_of(new), db=5).set("ours", "1")
+    done = run(cluster, old, *flags)
+    assert (done.returncode, "database 5 has keys here and none in the source" in done.stderr) == (2, True)
+    assert contents(port_of(new)).keys() == {(5, b"ours")}
+
+
+def test_a_database_that_gets_keys_only_here_fails_the_import(cluster, old, new, monkeypatch, capsys):
+    ours = redis_py.Redis(port=port_of(new), db=5)
+    monkeypatch.setattr(Importer, "copy", lambda *_: ours.set("ours", "1"))
+    assert not import_(cluster, url_of(old))
+    assert "Database 5 has keys here and none in the source" in capsys.readouterr().out
+
+
+def test_failures_beyond_those_that_are_remembered_are_counted(cluster, old, new, monkeypatch, capsys):
     monkeypatch.setattr(failures, "KEYS_MAX", 2)
     monkeypatch.setattr(copying, "WHOLE_BYTES_MAX", 1)
     monkeypatch.setattr(slices, "VALUE_BYTES_MAX", 1)
     old.mset(dict.fromkeys("abcde", "too long"))
-    catch_up_groups = Importer.catch_up_groups
-
-    def look(importer):
-        assert len(importer.failures.keys) <= 2
-        if mended and importer.failures.keys:
-            old.delete(*[key for _, key in importer.failures.keys])
-            importer.catch_up()
-        return catch_up_groups(importer)
-
-    monkeypatch.setattr(Importer, "catch_up_groups", look)
     assert not import_(cluster, url_of(old))
     said = capsys.readouterr().err
-    assert "Failures beyond the 2 keys that are remembered: " in said
-    assert said.count("not copied: ") == (0 if mended else 2)
+    assert "Failures beyond the 2 keys that are remembered: 3." in said
+    assert said.count("not copied: ") == 2
 
 
 def test_functions_that_the_user_may_not_read_are_named(cluster, old, new, capsys):
@@ -398,7 +358,7 @@ def test_a_reply_that_is_too_long_is_asked_for_in_slices(old):
             raise CommandError(slices.TOO_LONG)
         return old.execute_command(*command)
 
-    assert slices.read("list", ask, b"queue").elements == old.lrange("queue", 0, -1)
+    assert [element for (element,) in slices.fetch("list", ask, b"queue").items] == old.lrange("queue", 0, -1)
 
 
 @pytest.mark.parametrize("kept", [0, 12])

@@ -23,9 +23,10 @@ def test_data_goes_into_shards_and_out_of_them_unchanged(old, tmp_path):
         with BlockingClerk(home.servers, db=2) as clerk:
             clerk.put("only", "here")
             done = run(cache, old)
-            assert done.returncode == 0, done.stderr
-            assert "Database 2 has keys here and none in the source" in done.stdout
+            assert "database 2 has keys here and none in the source" in done.stderr
             clerk.execute("FLUSHDB")
+        done = run(cache, old)
+        assert done.returncode == 0, done.stderr
         assert all_data(home, cache, other) == expected
 
         refused = balsadb("import", f"redis://{home.servers[0]}", "--servers", home.servers[0])

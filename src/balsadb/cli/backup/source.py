@@ -1,8 +1,10 @@
-"""Finds the HTTP ports from which `balsadb backup` fetches its snapshots."""
+"""Fetches the snapshots for `balsadb backup` and `balsadb export` from the servers' HTTP ports."""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Collection, Iterator
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from typing import Final
 
@@ -13,9 +15,22 @@ from balsadb.client.config.servers import describe_failure
 from balsadb.client.config.tls import client_context
 from balsadb.client.core.call import Address
 from balsadb.client.tools.contact import Contact
-from balsadb.errors import AuthenticationError, ClientError, CommandError, NoServer, ProtocolError, UsageError
+from balsadb.errors import (
+    AuthenticationError,
+    ClientError,
+    CommandError,
+    DataError,
+    NoServer,
+    ProtocolError,
+    UsageError,
+)
 from balsadb.kv.protocol.shard_map import Shard
+from balsadb.storage.backup.coverage import check_names
 from balsadb.storage.backup.fetching import NO_HTTP_PORT, Fetcher, NoState, Server, http_ports
+from balsadb.storage.backup.file import State
+from balsadb.storage.backup.gathering import PATIENCE_SECONDS, gather
+from balsadb.storage.backup.parts import is_part, map_of
+from balsadb.storage.state.rocksdb import StateStore
 from balsadb.util.address import is_loopback, parse_addresses
 
 DEFAULT_FROM: Final = "127.0.0.1:9001-9003"
@@ -28,9 +43,11 @@ _NAME_THEM: Final = "if there is one, name it: --from HOST:9001"
 class Sources:
     """The servers of one backup."""
 
-    def __init__(self, given: list[Address], contact: Contact, seconds: float) -> None:
-        """`given` are the HTTP ports of `--from`."""
-        self._given, self._contact, self._ask_seconds = given, contact, min(seconds, ASK_SECONDS)
+    def __init__(self, given: str | None, contact: Contact, seconds: float, without: Collection[str]) -> None:
+        """`given` are the HTTP ports of `--from`, and `without` the shards to leave out."""
+        self._given = [] if given is None else parse_addresses(given, "--from")
+        self._contact, self._without = contact, without
+        self._ask_seconds, self._patience = min(seconds, ASK_SECONDS), min(seconds, PATIENCE_SECONDS)
         login = None
         if (who := contact.credentials) is not None:
             password = who.password if isinstance(who.password, bytes) else who.password.encode()
@@ -39,7 +56,23 @@ class Sources:
         self.used: list[str] = []
         """The HTTP ports that have sent a snapshot."""
 
-    def fetch_first(self, work: str) -> str:
+    @contextmanager
+    def state(self, work: str) -> Iterator[State]:
+        """Yield the state of all shards, whose snapshots are received into the empty directory `work`."""
+        files = self._fetch_first(work)
+        try:
+            with closing(StateStore(files, read_only=True)) as first:
+                if is_part(first):
+                    with gather(first, self._fetch_shard, work, self._patience, self._without) as state:
+                        yield state
+                else:
+                    check_names(self._without, map_of(first))
+                    yield first
+        except DataError as error:
+            problem = f"the state that {' or '.join(self.used)} gave is not sound ({error.problem})"
+            raise ProtocolError(f"{problem}; name another node: --from HOST:9001") from error
+
+    def _fetch_first(self, work: str) -> str:
         """Receive the snapshot of any server into `work`, and return its directory."""
         addresses = self._given or find_http_ports(self._contact, self._ask_seconds)
         try:
@@ -50,8 +83,8 @@ class Sources:
             hint = "; start one: balsadb serve" if is_loopback(addresses) else ""
             raise NoServer(f"no server answers on its HTTP port ({error}){hint}") from None
 
-    def fetch_shard(self, shard: Shard, work: str) -> str:
-        """Like `fetch_first`, for one shard. Raises NoState."""
+    def _fetch_shard(self, shard: Shard, work: str) -> str:
+        """Like `_fetch_first`, for one shard. Raises NoState."""
         reasons = []
         try:
             return self._fetch(self._given, work, shard.key)

@@ -6,7 +6,7 @@ import os
 import tempfile
 import time
 from collections.abc import Collection, Sequence
-from contextlib import AbstractContextManager, closing, nullcontext, suppress
+from contextlib import suppress
 from typing import Final
 
 from balsadb.cli.backup.all_or_nothing import all_or_nothing
@@ -15,20 +15,15 @@ from balsadb.cli.backup.text import show_keys, show_missing, show_parts, show_ti
 from balsadb.cli.flaws import flaw_lines, flaws_as_json
 from balsadb.cli.output import print_json
 from balsadb.client.tools.contact import Contact
-from balsadb.errors import DataError, ProtocolError, StorageError, UsageError
+from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.store.databases import keys_among
 from balsadb.kv.store.structure import Flaw
 from balsadb.storage.backup.bucket import is_in_bucket
 from balsadb.storage.backup.checking import check_backup
-from balsadb.storage.backup.coverage import check_names
 from balsadb.storage.backup.file import SUFFIX, State, Summary, verify_backup, write_backup
-from balsadb.storage.backup.gathering import PATIENCE_SECONDS, gather
-from balsadb.storage.backup.parts import is_part, map_of
 from balsadb.storage.backup.places import BucketPlace
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.io.workspace import workspace
-from balsadb.storage.state.rocksdb import StateStore
-from balsadb.util.address import parse_addresses
 from balsadb.util.printable import say
 
 _EXISTS: Final = "{} exists already; a backup gets a new file"
@@ -43,33 +38,14 @@ def backup(
     without: Collection[str] = (),
 ) -> None:
     """Write a new backup file, from the snapshot of the first server of each shard that provides one."""
-    addresses = [] if sources is None else parse_addresses(sources, "--from")
     with all_or_nothing("No backup was made", seconds) as done:
         target = _NewObject(path, seconds) if is_in_bucket(path) else NewFile(path)
-        servers, patience = Sources(addresses, contact, seconds), min(seconds, PATIENCE_SECONDS)
-        with workspace(target.beside, "backup") as work:
-            files = servers.fetch_first(work)
-            try:
-                with (
-                    closing(StateStore(files, read_only=True)) as first,
-                    _complete(first, servers, work, patience, without) as state,
-                ):
-                    summary = target.put(state, work)
-                    done()
-            except DataError as error:
-                problem = f"the state that {' or '.join(servers.used)} gave is not sound ({error.problem})"
-                raise ProtocolError(f"{problem}; name another node: --from HOST:9001") from error
+        servers = Sources(sources, contact, seconds, without)
+        with workspace(target.beside, "backup") as work, servers.state(work) as state:
+            summary = target.put(state, work)
+            done()
         target.tidy()
     _show(path, summary, as_json, f" from {', '.join(servers.used)}")
-
-
-def _complete(
-    first: StateStore, servers: Sources, work: str, seconds: float, without: Collection[str]
-) -> AbstractContextManager[State]:
-    if is_part(first):
-        return gather(first, servers.fetch_shard, work, seconds, without)
-    check_names(without, map_of(first))
-    return nullcontext(first)
 
 
 class NewFile:

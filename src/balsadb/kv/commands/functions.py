@@ -125,9 +125,13 @@ def _syntax_error(argv: list[bytes]) -> ErrorReply:
     return ErrorReply(text % shown(argv[1]))
 
 
+def library_records(space: Keyspace) -> bytes:
+    """Return the function libraries as records of an RDB file."""
+    return b"".join(_FUNCTION2 + write_string(kept.source) for kept in space.state.libraries.kept)
+
+
 def _dump(space: Keyspace) -> Reply:
-    body = b"".join(_FUNCTION2 + write_string(kept.source) for kept in space.state.libraries.kept)
-    return seal(body, _RDB_VERSION)
+    return seal(library_records(space), _RDB_VERSION)
 
 
 def dumped_sources(payload: bytes, features: Features) -> Iterator[bytes | ErrorReply]:

@@ -25,8 +25,6 @@ VERSION_WITH_DEADLINES: Final = 12
 """The RDB version of Redis 7.4, which added hash field expiry."""
 _STRING, _LIST, _SET, _HASH, _SORTED_SET, _STREAM, _EXPIRING_HASH = 0, 1, 2, 4, 5, 19, 24
 _OLD_STREAM: Final = 15
-PLAIN_TYPES: Final = (_STRING, _LIST, _SET, _HASH, _SORTED_SET)
-"""The RDB type bytes whose encoding is the same in all RDB versions."""
 _DOUBLE: Final = struct.Struct("<d")
 _STREAM_NODE_ENTRIES: Final = 100
 """Entries per stream node, as in Redis."""

@@ -8,7 +8,9 @@ aof_reading.py    the commands of an append-only file
 scratch.py        a keyspace in a temporary directory, in which nothing expires
 replay.py         replays an append-only file in that keyspace
 translations.py   logged commands that BalsaDB lacks or runs differently
+stored_keys.py    reads whole keys from that keyspace, or from a snapshot
 exporting.py      `balsadb export`
+snapshots.py      the data of a cluster at one moment
 destinations.py   what each version of Redis and Valkey loads
 rdb_writing.py    writes an RDB file atomically
 """

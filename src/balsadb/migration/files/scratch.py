@@ -13,31 +13,23 @@ import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from itertools import zip_longest
 from pathlib import Path
 from typing import Any, Final
 
 from balsadb.errors import LocalFault, StorageError
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.runners import run_inside
-from balsadb.kv.commands.data_types import stream_content
 from balsadb.kv.commands.dump import store
-from balsadb.kv.documents.document import text_of
 from balsadb.kv.protocol.errors import NOT_IN_TRANSACTION, CommandFailed
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.kv.rdb.content import Content, Elements, Fields, JsonText, Scores
+from balsadb.kv.rdb.content import Content
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.own_keys import slice_keys
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.metadata import StateMetadata, version_of
-from balsadb.kv.store.pages import HASH, JSON, LIST, SET, SORTED_SET, Collection, Value
-from balsadb.kv.store.records import VALUE, deadline_of
-from balsadb.kv.types.btree import Tree
-from balsadb.kv.types.hashes import field_deadline, field_value
-from balsadb.kv.types.streams import Stream
+from balsadb.migration.files.stored_keys import stored_keys
 from balsadb.storage.state.rocksdb import StateStore
 
 AHEAD_MS: Final = 2**45
@@ -50,7 +42,6 @@ CHECKPOINT_BYTES: Final = 4 * 1024 * 1024
 CACHE_BYTES: Final = 4 * 1024 * 1024
 """The size of the record cache, and also of RocksDB's block cache."""
 _PREFIX: Final = "balsadb-import-"
-_SLICE_KEYS: Final = 256
 _NO_BUDGET: Final = -(2**60)
 """A start value for the counter `Keyspace.spent`, so low that no command can exceed the write budget."""
 
@@ -152,43 +143,9 @@ class Scratch:
 
     def items(self) -> Iterator[tuple[bytes, Content, int]]:
         """Yield each key with its value and absolute expiry time."""
-        start: bytes | None = b""
-        while start is not None:
-            keys, start, _ = slice_keys(self.space, start, _SLICE_KEYS)
-            for key in keys:
-                record = self.space.get(key)
-                assert record is not None
-                yield key, self._content(record[VALUE]), self._unix_expiry(deadline_of(record))
-                self.step()
+        for item in stored_keys(self.space, self._unix_expiry):
+            yield item
+            self.step()
 
     def _unix_expiry(self, deadline: int) -> int:
-        if not deadline:
-            return 0
         return max(1, deadline - AHEAD_MS) if deadline > AHEAD_MS * 0.99 else self._now_ms + deadline
-
-    def _content(self, value: Value) -> Content:
-        """Convert a stored value to `Content` without going through DUMP, which has size limits."""
-        if isinstance(value, bytes):
-            return value
-        assert isinstance(value, Collection)
-        if value.kind == JSON:
-            return JsonText(text_of(value))
-        tree = Tree(self.space, value)
-        if value.kind in (LIST, SET):
-            return Elements(value.kind, [item[value.kind == LIST] for item in all_items(tree)])
-        if value.kind == SORTED_SET:
-            return Scores(all_items(tree))
-        if value.kind == HASH:
-            values = dict(all_items(tree))
-            expiring = {field: found for field, found in values.items() if isinstance(found, list)}
-            values.update({field: field_value(found) for field, found in expiring.items()})
-            return Fields(
-                list(values.items()),
-                {field: self._unix_expiry(field_deadline(found)) for field, found in expiring.items()},
-            )
-        return stream_content(self.space, Stream(self.space, value), all_items)
-
-
-def all_items(tree: Tree) -> list[tuple[Any, Any]]:
-    """Return a tree's (key, value) pairs. In a tree with only keys or only values, the other is None."""
-    return [item for keys, values in tree.chunks(0, len(tree)) for item in zip_longest(keys, values)]

@@ -3,10 +3,13 @@
 login.py          its address, password and TLS
 server.py         one source server; detects restarts and stale replicas
 source.py         a standalone server, or the masters of a Redis Cluster
-sentinels.py      detects Sentinels, and a failover that the source does not know of
-following.py      tracks changed keys through keyspace notifications
+sentinels.py      asks Sentinel whether the source is still the master
+standstill.py     tells from a server's count of changes whether its data has stood still
+following.py      tracks changed keys through keyspace notifications, which make the copy quick
+key_set.py        a set of keys whose memory is bounded
 copying.py        compares and copies a batch of keys
 pool.py           the threads that work on the batches
 importer.py       the copy and compare passes over all keys
-importing.py      the order of the passes, and the result
+verdict.py        decides whether both sides are equal
+importing.py      the order of the steps, and the summary
 """

@@ -2,14 +2,19 @@
 
 Each key is read on both sides and written if it differs, so one operation serves both to verify the copy and
 to catch up with client writes.
+
+The two sides are read at different times and have different clocks, so a key or field that is expiring may be
+on only one of them. That is corrected too, but does not count as a difference.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cache
 from operator import itemgetter
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from balsadb.errors import CommandError, UsageError
 from balsadb.kv.protocol.errors import CommandFailed
@@ -22,6 +27,7 @@ from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.store.pages import LIST
 from balsadb.migration import slices, stream_groups
 from balsadb.migration.batches import batches
+from balsadb.migration.lapsing import left_at
 from balsadb.migration.live.server import SCANNED
 from balsadb.migration.live.source import Source
 from balsadb.migration.target import KEY_TOO_LONG, Stored, Target, is_refusal
@@ -33,23 +39,25 @@ PIPELINE_BYTES_MAX: Final = 8 * 1024 * 1024
 SAMPLES: Final = 4_096
 """Elements that `MEMORY USAGE` samples to estimate a key's size. Measuring all could block the source."""
 EXPIRY_TOLERANCE_MS: Final = 2_000
-"""How far two expiry times may differ if the source lacks `PEXPIRETIME` (before Redis 7.0).
+"""How far the two sides may disagree on when a key expires.
 
-They are then derived from `PTTL`, and are inexact.
+Their clocks differ, and before Redis 7.0 an expiry time is derived from `PTTL`, and is inexact.
 """
 _NO_KEY: Final = -2
 """The reply of `PEXPIRETIME` and `PTTL` for a missing key."""
 _STREAM_TYPES: Final = 15, 19, 21, 26, 27, KEY_METADATA
 """The type bytes with which a stream's `DUMP` payload can start."""
 
+_Dumped: TypeAlias = tuple[bytes | None, int]
+"""A key's `DUMP` payload, which is None if it does not exist, and its expiry time."""
+
 
 @dataclass
 class Outcome:
     """The result of synchronizing a batch of keys."""
 
-    keys: list[bytes]
-    differed: list[bytes] = field(default_factory=list)
-    """Keys that were written or deleted in the target."""
+    differed: int = 0
+    """The number of keys that were written or deleted in the target, except those that were expiring."""
     failed: dict[bytes, str] = field(default_factory=dict)
     """Keys that could not be synchronized, with the reason."""
     streams: list[bytes] = field(default_factory=list)
@@ -70,9 +78,9 @@ class Copier:
 
     def copy_missing(self, keys: list[bytes]) -> Outcome:
         """Copy only the keys that the target does not have."""
-        return self.copy(self.missing(keys))
+        return self.sync(self._missing(keys))
 
-    def missing(self, keys: list[bytes]) -> list[bytes]:
+    def _missing(self, keys: list[bytes]) -> list[bytes]:
         """Return the keys that the target does not have."""
         short = [key for key in keys if len(key) <= KEY_BYTES_MAX]
         with suppress(CommandError, UsageError):  # one command can't name keys of several shards
@@ -84,11 +92,13 @@ class Copier:
 
     def sync(self, keys: list[bytes], is_new: bool = False) -> Outcome:
         """Make the target's keys match the source. `is_new` assumes that the target has none of `keys`."""
-        outcome = Outcome(keys, failed={key: KEY_TOO_LONG for key in keys if len(key) > KEY_BYTES_MAX})
+        outcome = Outcome(failed={key: KEY_TOO_LONG for key in keys if len(key) > KEY_BYTES_MAX})
         sizes = self._sizes([key for key in keys if key not in outcome.failed])
         small = [one for one in sizes.items() if one[1] <= WHOLE_BYTES_MAX]
         for some in batches(small, itemgetter(1), PIPELINE_BYTES_MAX, SCANNED):
-            self._sync_whole([key for key, _ in some], is_new, outcome)
+            equal = set() if is_new else self._equal_strings([key for key, _ in some])
+            if rest := [key for key, _ in some if key not in equal]:
+                self._sync_whole(rest, is_new, outcome)
         for key, size in sizes.items():
             if size > WHOLE_BYTES_MAX:
                 self._sync_slices(key, outcome)
@@ -111,6 +121,24 @@ class Copier:
         # those that are already large enough to be copied in slices.
         return sizes | measure([key for key, size in sizes.items() if SAMPLES < size <= WHOLE_BYTES_MAX], 0)
 
+    def _equal_strings(self, keys: list[bytes]) -> set[bytes]:
+        """Return the keys that are equal strings on both sides. That is much cheaper than with `DUMP`."""
+        try:
+            values = self._target.clerk(self._into).execute("MGET", *keys)
+        except (CommandError, UsageError):  # one command can't name keys of several shards
+            values = self._target.run(self._into, [(b"GET", key) for key in keys])
+        ours = {key: value for key, value in zip(keys, values, strict=True) if isinstance(value, bytes)}
+        theirs = self._source.ask_each(self._database, list(ours), lambda key: (b"GET", key))
+        same = [key for key, value in zip(ours, theirs, strict=True) if value == ours[key]]
+        if not same:
+            return set()
+        own_expiries = self._target.run(self._into, [(b"PEXPIRETIME", key) for key in same])
+        return {
+            key
+            for key, expiry, own in zip(same, self._expiry_times(same), own_expiries, strict=True)
+            if isinstance(expiry, int) and _NO_KEY not in (expiry, own) and self._same_expiry(expiry, own)
+        }
+
     def _sync_whole(self, keys: list[bytes], is_new: bool, outcome: Outcome) -> None:
         """Compare and copy keys with `DUMP` and `RESTORE`."""
         payloads = self._source.ask_each(self._database, keys, lambda key: (b"DUMP", key))
@@ -120,29 +148,30 @@ class Copier:
             ours = self._target.run(self._into, [(n, key) for key in keys for n in (b"DUMP", b"PEXPIRETIME")])
         changed: list[Stored] = []
         gone: list[bytes] = []
+        horizon = cache(self._horizon)
         for key, payload, expiry, own, own_expiry in zip(
             keys, payloads, expiries, ours[::2], ours[1::2], strict=True
         ):
-            if isinstance(payload, CommandError) or isinstance(expiry, CommandError):
+            if any(isinstance(reply, CommandError) for reply in (payload, expiry, own, own_expiry)):
                 # DUMP or PEXPIRETIME failed: reply too long, or no ACL permission.
                 self._sync_slices(key, outcome)
-            elif payload is None or expiry == _NO_KEY:
-                gone += [] if own is None else [key]
+                continue
+            known = None if payload is None or expiry == _NO_KEY else relabel(payload)
+            if known is not None and _may_have_groups(known):
+                outcome.streams.append(key)
+            has_same_expiry = own is not None and self._same_expiry(expiry, own_expiry)
+            if known is own is None or (known is not None and has_same_expiry and is_same(known, own)):
+                continue
+            if known is None:
+                gone.append(key)
             else:
-                known = relabel(payload)
-                if _may_have_groups(known):
-                    outcome.streams.append(key)
-                if not (
-                    isinstance(own, bytes) and self._same_expiry(expiry, own_expiry) and is_same(known, own)
-                ):
-                    changed.append(Stored(self._database, key, max(0, expiry), known))
+                changed.append(Stored(self._database, key, max(0, expiry), known))
+            if is_new or _differs_at(horizon, (known, expiry), (own, own_expiry), has_same_expiry):
+                outcome.differed += 1
         refused = self._target.write(self._into, changed)
-        for one in changed:
-            if one.key in refused:
-                # RESTORE failed. Writing the key in slices may succeed, or give a clearer error.
-                self._sync_slices(one.key, outcome)
-            else:
-                outcome.differed.append(one.key)
+        for key in refused:
+            # RESTORE failed. Writing the key in slices may succeed, or give a clearer error.
+            self._sync_slices(key, outcome)
         self._delete(gone, outcome)
 
     def _sync_slices(self, key: bytes, outcome: Outcome) -> None:
@@ -153,21 +182,38 @@ class Copier:
             if isinstance(expiry, CommandError):
                 raise expiry
             if kind == "none" or expiry == _NO_KEY:
+                outcome.differed += here("EXISTS", key)
                 self._delete([key], outcome)
                 return
             if kind == "stream":
                 outcome.streams.append(key)
-            if not slices.is_equal(kind, there, here, key):
+            if not (slices.is_equal(kind, there, here, key) or self._differs_by_expiring_fields(kind, key)):
                 self._target.write_slices(self._into, key, slices.fetch(kind, there, key), expiry)
             elif self._same_expiry(expiry, here("PEXPIRETIME", key)):
                 return
             else:
                 here(*(("PEXPIREAT", key, expiry) if expiry > 0 else ("PERSIST", key)))
-            outcome.differed.append(key)
+            outcome.differed += 1
         except CommandError as error:
             if not is_refusal(error):
                 raise
             outcome.failed[key] = str(error)
+
+    def _differs_by_expiring_fields(self, kind: str, key: bytes) -> bool:
+        """Return whether a key is a hash on both sides, and all fields in which they differ are expiring."""
+        there, here = self._source.asker(self._database, key), self._target.clerk(self._into).execute
+        return (
+            kind == "hash" == here("TYPE", key).decode()
+            and slices.has_lasting_fields(there, here, key, self._horizon)
+            and slices.has_lasting_fields(here, there, key, self._horizon)
+        )
+
+    def _horizon(self) -> int:
+        """Return the time up to which a key counts as expiring; 0 if the source does not tell its time."""
+        try:
+            return stream_groups.now_ms(self._source.asker(self._database, b"")) + EXPIRY_TOLERANCE_MS
+        except CommandError:
+            return 0
 
     def _delete(self, keys: list[bytes], outcome: Outcome) -> None:
         """Delete from the target `keys` that the source lacks, once sure that the source kept its data."""
@@ -180,8 +226,6 @@ class Copier:
         ):
             if isinstance(reply, CommandError):
                 outcome.failed[key] = f"the source lacks it, and it can't be removed here: {reply}"
-            elif reply:
-                outcome.differed.append(key)
 
     def _expiry_times(self, keys: list[bytes]) -> list[Any]:
         """Return each source key's expiry time in the form of `PEXPIRETIME`, or its CommandError."""
@@ -220,6 +264,20 @@ def is_same(payload: bytes, own: bytes) -> bool:
         return bool(_comparable(load(unseal(payload))) == _comparable(load(unseal(own))))
     except (BadPayloadError, CommandFailed):
         return False
+
+
+def _differs_at(horizon: Callable[[], int], there: _Dumped, here: _Dumped, has_same_expiry: bool) -> bool:
+    """Return whether two versions of a key still differ once the time `horizon()` has come."""
+    try:
+        theirs, ours = (
+            None if payload is None else left_at(horizon(), load(unseal(payload)), expiry)
+            for payload, expiry in (there, here)
+        )
+    except (BadPayloadError, CommandFailed):
+        return True
+    if theirs is None or ours is None:
+        return theirs is not ours
+    return not has_same_expiry or bool(_comparable(theirs) != _comparable(ours))
 
 
 def _comparable(content: Content) -> Any:

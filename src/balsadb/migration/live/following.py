@@ -1,4 +1,7 @@
-"""Tracks the keys that clients change on one source server, using keyspace notifications."""
+"""Tracks the keys that clients change on one source server, using keyspace notifications.
+
+They keep the copy close to the source. They may miss changes, so they never show that the two are equal.
+"""
 
 from __future__ import annotations
 
@@ -8,16 +11,17 @@ from typing import Final
 
 from balsadb.client.tools.ask import SyncConnection
 from balsadb.errors import BalsaError, CommandError
+from balsadb.migration.live.key_set import KeySet
 from balsadb.migration.live.server import RETRY_SECONDS, Server, SourceError, SourceUnreachable
 
 SETTING: Final = "notify-keyspace-events"
 NEEDED: Final = "KA"
 """The required `notify-keyspace-events` flags: keyspace channels (K) for all event classes (A)."""
-CHANGED_MAX: Final = 1_000_000
-"""Maximum number of changed keys to track. If more change, all keys must be compared again."""
 PING_SECONDS: Final = 0.05
 WITHOUT_EVENTS: Final = "flushall", "flushdb", "swapdb"
 """Commands that change whole databases without a notification."""
+_REMOVALS: Final = frozenset({b"del", b"hdel", b"expired", b"hexpired", b"evicted"})
+"""Events that can occur without a client's write. Valkey also reports `EXPIRE key 0` as `expired`."""
 
 
 class Follower:
@@ -27,7 +31,8 @@ class Follower:
         """`only` is the database to follow; None for all."""
         self._server = server
         self._pattern = f"__keyspace@{'*' if only is None else only}__:*"
-        self._changed: set[tuple[int, bytes]] = set()
+        self._changed = KeySet()
+        self._writes = 0
         self._lock = threading.Condition()
         self._stopping = False
         self._original_setting: str | None = None
@@ -92,16 +97,17 @@ class Follower:
                 raise self._fatal_error
             return self._received_until >= now
 
-    def take(self) -> dict[int, list[bytes]]:
-        """Return the keys that were changed since the last call, by database."""
-        is_current = self._wait_for_events()
+    def take(self) -> KeySet:
+        """Return the keys that were changed since the last call."""
+        self._wait_for_events()
         with self._lock:
-            self._has_gap |= not is_current
-            changed, self._changed = self._changed, set()
-        by_database: dict[int, list[bytes]] = {}
-        for database, key in changed:
-            by_database.setdefault(database, []).append(key)
-        return by_database
+            changed, self._changed = self._changed, KeySet()
+        return changed
+
+    def count_writes(self) -> int:
+        """Return how many events so far can only have come from a client's write."""
+        self._wait_for_events()
+        return self._writes
 
     def stop(self) -> None:
         """Stop, and restore the source's `notify-keyspace-events`. Raises SourceUnreachable if that fails."""
@@ -144,12 +150,8 @@ class Follower:
 
     def _record(self, message: object) -> None:
         match message:
-            case [b"pmessage", _, _, b"expired"]:
-                pass  # no client's write, and the copy expires at the same time
-            case [b"pmessage", _, bytes(channel), _]:
+            case [b"pmessage", _, bytes(channel), bytes(event)] if event != b"keymiss":
                 place, _, key = channel.partition(b"__:")
                 with self._lock:
-                    if len(self._changed) < CHANGED_MAX:
-                        self._changed.add((int(place.removeprefix(b"__keyspace@")), key))
-                    else:
-                        self._has_gap = True
+                    self._writes += event not in _REMOVALS
+                    self._has_gap |= not self._changed.add(int(place.removeprefix(b"__keyspace@")), key)

@@ -1,9 +1,8 @@
 """The passes of an import from a running source.
 
-The copy pass scans the source and copies the keys that the target lacks. The compare pass scans the target,
-in on-disk order, and compares each key with the source. Keyspace notifications report concurrent client
-writes, which are copied between batches. The last pass scans the source again, for keys that the target has
-lost since they were copied.
+The first copy scans the source. A comparison scans the source for keys that the target lacks, and then the
+target, in on-disk order, to compare each key with the source. Keyspace notifications report concurrent client
+writes, which are copied between batches.
 """
 
 from __future__ import annotations
@@ -12,18 +11,20 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
-from balsadb.errors import CommandError
+from balsadb.errors import CommandError, UsageError
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.rdb.payload import relabel, unseal
 from balsadb.migration.failures import Failures
 from balsadb.migration.live.copying import Copier, Outcome
 from balsadb.migration.live.following import Follower
+from balsadb.migration.live.key_set import KeySet
 from balsadb.migration.live.pool import Pool
 from balsadb.migration.live.server import SCANNED, Counts, SourceUnreachable
 from balsadb.migration.live.source import Source
+from balsadb.migration.live.standstill import Motion, Position
 from balsadb.migration.selection import Selection
 from balsadb.migration.target import Target, is_refusal
 from balsadb.util.printable import say
@@ -39,10 +40,16 @@ IN_FLIGHT_MAX: Final = 4 * THREADS
 """Maximum number of key batches in flight."""
 PASSED_GROUPS: Final = 256
 """Number of key batches after which a scan pauses to copy the keys that clients have changed."""
-STREAMS_MAX: Final = 100_000
-"""Maximum number of streams with consumer groups to track. With more, all keys are compared again."""
 
 _Work: TypeAlias = Callable[[Copier, list[bytes]], Outcome]
+
+
+class Mark(NamedTuple):
+    """What is known of the source's writes up to one moment."""
+
+    positions: list[Position]
+    announced: int
+    """The number of writes that keyspace notifications have reported."""
 
 
 class Importer:
@@ -56,14 +63,9 @@ class Importer:
         self._followers: list[Follower] = []
         self._copiers: dict[int, Copier] = {}
         """One `Copier` for each source database that has had keys during this import."""
-        self._has_gap = False
         self._pool: Pool[Outcome] = Pool(THREADS)
-        self._streams: set[tuple[int, bytes]] = set()
-        """The (database, key) of each stream with consumer groups.
-
-        These are compared again at the end, because XREADGROUP, XACK and XCLAIM send no keyspace
-        notification.
-        """
+        self._streams = KeySet()
+        """Streams with consumer groups, for which XREADGROUP, XACK and XCLAIM send no notification."""
 
     # ------------------------------------------------------------------------ steps
 
@@ -76,10 +78,16 @@ class Importer:
         self.source.verify()
         self.source.check_unsplit()
         self._target.check_login()
-        for number in [self._selection.target(number) for number in self.databases()]:
+        for number in self.databases():
+            self._copier(number)
             if not resume:
                 advice = "--continue makes it the same as that of the source, and removes what is not there"
-                self._target.check_empty(number, advice)
+                self._target.check_empty(self._selection.target(number), advice)
+        if problem := self._find_foreign_database():
+            raise UsageError(problem)
+        for server in self.source.servers:
+            server.wait_for_master(server.replication_offset())
+        self.source.check_master()
 
     def follow(self) -> str:
         """Start tracking client writes; return why that is impossible, or "" on success."""
@@ -92,84 +100,81 @@ class Importer:
             return str(error)
         return ""
 
-    def copy(self, progress: Progress, is_new: bool = False) -> int:
-        """Copy the keys that the target lacks; return how many. With `is_new`, assume that it lacks all."""
-        work = Copier.copy if is_new else Copier.copy_missing
-        return self._pass(progress, "copied", self.source.scan, work)
+    def copy(self, progress: Progress) -> None:
+        """Copy all keys into empty databases."""
+        self._pass(progress, "copied", self.source.scan, Copier.copy)
 
     def compare(self, progress: Progress) -> int:
-        """Synchronize every key of the target with the source; return how many differed."""
-        return self._pass(progress, "compared", self._scan_here, Copier.sync)
+        """Make every key of either side the same on both, and copy the functions; return how many differed.
 
-    def restore(self) -> int:
-        """Copy again the keys that the target has lost, as by eviction; return how many."""
-        lost = 0
-        for number in self.databases():
-            missing = chain.from_iterable(map(self._copier(number).missing, self.source.scan(number)))
-            while keys := list(islice(missing, PASSED_GROUPS * SCANNED)):
-                self.catch_up()  # a key that a client has just created is not lost
-                lost += self._sync(number, _grouped(keys), Copier.copy_missing)
-        return lost
-
-    def may_lack_keys(self) -> bool:
-        """Return whether the source may have changes that no keyspace notification has reported."""
-        # A source that is a replica sends no keyspace notifications during a full resynchronization.
-        return (
-            self.has_gap()
-            or self.has_untracked_changes
-            or any(server.is_replica for server in self.source.servers)
-        )
-
-    def shortfall(self, count: Callable[[Counts], int]) -> int:
-        """Return how many fewer keys the target has than the source.
-
-        `count` selects the field of a source database's `Counts` that is compared with the target's DBSIZE.
+        This tries every key again, so it replaces `failures`.
         """
-        return sum(
-            max(0, count(counts) - self._target.clerk(self._selection.target(number)).execute("DBSIZE"))
-            for number, counts in self.databases().items()
-        )
+        self.failures = Failures()
+        differed = self._pass(progress, "looked up", self.source.scan, Copier.copy_missing)
+        differed += self._pass(progress, "compared", self._scan_here, Copier.sync)
+        self._copy_functions()
+        return differed
 
     def catch_up(self) -> int:
-        """Copy the keys that changed since the last call; return how many."""
-        count = 0
-        for follower in self._followers:
-            for number, keys in follower.take().items():
-                self._sync(number, _grouped(keys))
-                count += len(keys)
-        return count
+        """Copy the keys that notifications have named since the last call; return how many differed."""
+        return sum(self._sync_all(follower.take()) for follower in self._followers)
 
-    def catch_up_groups(self) -> int:
-        """Synchronize the streams that have consumer groups; return how many differed."""
-        return sum(
-            self._sync(number, _grouped([key for database, key in self._streams if database == number]))
-            for number in list(self._copiers)
+    def catch_up_groups(self) -> None:
+        """Copy the changes to consumer groups."""
+        streams, self._streams = self._streams, KeySet()
+        self._sync_all(streams)
+
+    def take_gap(self) -> bool:
+        """Return whether keyspace notifications are known to have missed changes since the last call."""
+        return sum(follower.take_gap() for follower in self._followers) > 0
+
+    def mark(self) -> Mark:
+        """Return the present moment, for `motion_since`."""
+        return Mark(self.source.positions(), sum(follower.count_writes() for follower in self._followers))
+
+    def motion_since(self, before: Mark) -> Motion:
+        """Return whether clients have written to the selected databases of the source."""
+        now = self.mark()
+        if now.announced > before.announced:
+            return Motion.WRITTEN
+        motion = max(map(Position.motion_since, now.positions, before.positions))
+        # A server counts the changes to all its databases together.
+        return motion if self._selection.only is None else min(motion, Motion.UNKNOWN)
+
+    def find_miscount(self) -> str:
+        """Return what the numbers of keys say against the two sides being equal, or ""."""
+        missing = sum(
+            max(0, counts.persistent - self._target.clerk(self._selection.target(number)).execute("DBSIZE"))
+            for number, counts in self.databases().items()
         )
+        if missing:
+            return f"The source counts more keys, and at least {missing:,} of them are not here."
+        problem = self._find_foreign_database()
+        return problem and f"{problem.capitalize()}."
 
-    @property
-    def has_untracked_changes(self) -> bool:
-        """Whether some of the source's changes aren't tracked, so that only comparing all keys finds them."""
-        return not self._followers or len(self._streams) >= STREAMS_MAX
+    def close(self) -> None:
+        """Close all connections, and restore the source's `notify-keyspace-events`."""
+        self._pool.stop()
+        self._stop_following()
+        self.source.close()
+        self._target.close()
+        self._pool.join(JOIN_SECONDS)
 
-    def has_gap(self) -> bool:
-        """Return whether the source's keyspace notifications may have been lost since `forget_gap`."""
-        for follower in self._followers:
-            self._has_gap |= follower.take_gap()
-        return self._has_gap
+    # ---------------------------------------------------------------------- helpers
 
-    def forget_gap(self) -> None:
-        """Reset `has_gap` before a full comparison, which finds the changes whose notifications were lost."""
-        self.has_gap()
-        self._has_gap = False
-
-    def databases_only_here(self) -> list[int]:
-        """Return the selected databases that have keys in the target, but had none in the source."""
+    def _find_foreign_database(self) -> str:
+        """Name a selected database that has keys in the target, but has had none in the source."""
         here = self._target.databases_with_keys()
         if (only := self._selection.only) is not None:
             here &= {self._selection.target(only)}
-        return sorted(here - set(map(self._selection.target, self._copiers)))
+        for number in sorted(here - set(map(self._selection.target, self._copiers))):
+            return (
+                f"database {number} has keys here and none in the source; remove them, "
+                "or import the other databases one at a time with --from-db"
+            )
+        return ""
 
-    def copy_functions(self) -> None:
+    def _copy_functions(self) -> None:
         """Copy the source's function libraries, if it has any."""
         try:
             for payload in dict.fromkeys(server.ask(0, "FUNCTION", "DUMP") for server in self.source.servers):
@@ -182,16 +187,6 @@ class Importer:
                 raise
             if not str(error).startswith("ERR unknown command"):  # Redis before 7.0 has no functions
                 self.failures.add_other("the functions", str(error))
-
-    def close(self) -> None:
-        """Close all connections, and restore the source's `notify-keyspace-events`."""
-        self._pool.stop()
-        self._stop_following()
-        self.source.close()
-        self._target.close()
-        self._pool.join(JOIN_SECONDS)
-
-    # ---------------------------------------------------------------------- helpers
 
     def _stop_following(self) -> None:
         while self._followers:
@@ -206,7 +201,8 @@ class Importer:
         """Run `work` on each database that has or had keys in the source; return how many keys differed."""
         self.source.verify()
         counts = {number: counts.keys for number, counts in self.databases().items()}
-        advance = partial(progress.advance, progress.add_task(what, total=sum(counts.values())))
+        task = progress.add_task(what, total=sum(counts.values()))
+        advance = partial(progress.advance, task)
         differed = 0
         for number in sorted({*counts, *self._copiers}):
             groups = scan(number)
@@ -218,7 +214,8 @@ class Importer:
                 # have changed. Stop doing so once the scan has covered the source's initial number of keys:
                 # otherwise a scan of the target could keep finding newly copied keys and never end.
                 if rounds * PASSED_GROUPS * SCANNED <= counts.get(number, 0):
-                    self.catch_up()
+                    differed += self.catch_up()
+        progress.remove_task(task)
         return differed
 
     def _scan_here(self, database: int) -> Iterator[list[bytes]]:
@@ -229,6 +226,9 @@ class Importer:
             into = self._selection.target(database)
             self._copiers[database] = Copier(self.source, database, self._target, into)
         return self._copiers[database]
+
+    def _sync_all(self, keys: KeySet) -> int:
+        return sum(self._sync(number, _grouped(some)) for number, some in keys.by_database.items())
 
     def _sync(
         self,
@@ -249,7 +249,7 @@ class Importer:
             in_flight.difference_update(keys)
             self._record(database, outcome)
             done(len(keys))
-            return len(outcome.differed)
+            return outcome.differed
 
         for group in groups:
             # SCAN may return a key twice, and two threads must not write the slices of one key.
@@ -263,10 +263,9 @@ class Importer:
         return differed
 
     def _record(self, database: int, outcome: Outcome) -> None:
-        self.failures.forget(database, outcome.keys)
         self.failures.add(database, outcome.failed)
-        if len(self._streams) < STREAMS_MAX:
-            self._streams.update((database, key) for key in outcome.streams)
+        for key in outcome.streams:
+            self._streams.add(database, key)
 
 
 def _grouped(keys: Iterable[bytes]) -> Iterator[list[bytes]]:

@@ -69,6 +69,7 @@ class Server:
 
     def __init__(self, login: Login, seconds: float) -> None:
         """Create a client. `seconds` is the reply timeout, and also how long to retry during an outage."""
+        self.address = login.address
         self.name = format_address(*login.address)
         self.seconds = seconds
         self._login = login
@@ -132,6 +133,8 @@ class Server:
                 int(fields.get(n, 0)) for n in ("expires", "subexpiry", "keys_with_volatile_items")
             )
             found[int(name.removeprefix("db"))] = Counts(keys, max(0, keys - expiring))
+        if self.is_balsadb:  # whose INFO may count a key twice, or after it was removed
+            return {n: Counts(keys, 0) for n in {0, *found} if (keys := self.ask(n, "DBSIZE"))}
         if not found and (keys := self.ask(0, "DBSIZE")):  # a proxy may leave INFO's keyspace section empty
             found[0] = Counts(keys, 0)
         return found
@@ -170,15 +173,23 @@ class Server:
         """Whether the server was a replica at the last check."""
         return _is_replica(self._last_info)
 
-    def wait_for_master(self) -> None:
-        """If the server is a replica, wait until its replication offset advances.
+    @property
+    def is_balsadb(self) -> bool:
+        """Whether the server is a node of BalsaDB."""
+        return "balsadb_version" in self._last_info
+
+    def replication_offset(self) -> str | None:
+        """Return how much of the replication stream the server has."""
+        return self.verify().get("master_repl_offset")
+
+    def wait_for_master(self, offset: str | None) -> None:
+        """If the server is a replica of Redis, wait until it has passed a replication offset.
 
         `master_link_status` is not enough: Redis reports a dead link as up for a minute.
         """
-        offset = self.verify().get("master_repl_offset")
         seconds = max(self.seconds, MASTER_SILENCE_SECONDS)
         deadline = time.monotonic() + seconds
-        while self.is_replica and self.verify().get("master_repl_offset") == offset:
+        while self.is_replica and not self.is_balsadb and self.replication_offset() == offset:
             if time.monotonic() > deadline:
                 raise self._stale(f"has heard nothing from its master for {seconds:.0f} s")
             time.sleep(RETRY_SECONDS / 5)

@@ -14,7 +14,9 @@ from balsadb.errors import CommandError
 from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
 from balsadb.migration.batches import Command
 from balsadb.migration.live.login import Login
+from balsadb.migration.live.sentinels import Sentinels
 from balsadb.migration.live.server import Counts, Server, SourceError, SourceUnreachable
+from balsadb.migration.live.standstill import Position, position_of
 from balsadb.migration.stream_groups import Ask
 
 _TLS_SECONDS: Final = 10.0
@@ -35,7 +37,7 @@ class Source:
         login, first, info = _connect(login, seconds)
         self.name = first.name
         self.servers = [first]
-        self._is_balsadb = "balsadb_version" in info
+        self._is_balsadb = first.is_balsadb
         self._slots: _Slots = []
         self._owners: list[Server] = []
         """The master of each hash slot; empty for a standalone server."""
@@ -55,6 +57,8 @@ class Source:
             if len(self._owners) != SLOTS:
                 missing = SLOTS - len(self._owners)
                 raise SourceError(f"the source is a cluster in which {missing:,} slots have no master")
+        may_have_sentinels = not (self._owners or self._is_balsadb)
+        self._sentinels = Sentinels(first) if may_have_sentinels else None
 
     def check_unsplit(self) -> None:
         """Raise SourceError if the source is one shard of a BalsaDB cluster, which would pass for all."""
@@ -106,6 +110,15 @@ class Source:
                 raise SourceError("the source is a cluster whose masters or slots have changed")
             if self._owners and b"->-" in server.ask(0, "CLUSTER", "NODES"):
                 raise SourceError(f"slots are moving from {server.name}; wait until the resharding is over")
+
+    def check_master(self) -> None:
+        """Raise SourceError if Sentinel may have replaced the source's master. This can take seconds."""
+        if self._sentinels is not None:
+            self._sentinels.confirm()
+
+    def positions(self) -> list[Position]:
+        """Return each server's count of changes."""
+        return [position_of(server.verify()) for server in self.servers]
 
     def close(self) -> None:
         """Close all connections, which interrupts calls that are blocked in other threads."""
