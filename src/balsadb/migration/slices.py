@@ -225,7 +225,7 @@ def is_equal(kind: str, there: Ask, here: Ask, key: bytes) -> bool:
         start += len(items)
     if value.stream is None:
         return True
-    return stream_groups.comparable(value.stream) == stream_groups.comparable(stream_groups.read(here, key))
+    return stream_groups.are_equal(value.stream, stream_groups.read(here, key))
 
 
 def has_lasting_fields(there: Ask, here: Ask, key: bytes, horizon: Callable[[], int]) -> bool:

@@ -18,6 +18,8 @@ Ask: TypeAlias = Callable[..., Any]
 
 PENDING_SLICE: Final = 1_000
 """Number of pending entries that one XPENDING reads."""
+IDLE_TOLERANCE_MS: Final = 2_000
+"""How far two copies may disagree on when an entry was delivered. XPENDING tells that only inexactly."""
 
 
 def parse_id(text: bytes) -> bytes:
@@ -76,8 +78,19 @@ def now_ms(ask: Ask) -> int:
     return int(seconds) * 1000 + int(micros) // 1000
 
 
-def comparable(stream: Entries) -> object:
-    """Return a stream's last id and consumer groups, without timestamps, for comparing two copies."""
+def are_equal(one: Entries, other: Entries) -> bool:
+    """Return whether two copies of a stream have the same last id, consumer groups and pending entries."""
+    if _without_times(one) != _without_times(other):
+        return False
+    theirs = {group.name: group.pending for group in other.groups}
+    return all(
+        abs(time_ms - theirs[group.name][id][0]) <= IDLE_TOLERANCE_MS
+        for group in one.groups
+        for id, (time_ms, _) in group.pending.items()
+    )
+
+
+def _without_times(stream: Entries) -> object:
     return stream.last, {
         group.name: (
             group.delivered,

@@ -277,7 +277,7 @@ def test_functions_that_are_refused_are_named(cluster, old, new):
     done = run(cluster, old)
     new.function_flush()
     assert done.returncode == 1
-    assert "not copied: the functions: ERR Function same already exists" in done.stderr
+    assert "not copied: the functions: ERR Function same already exists; remove its library" in done.stderr
 
 
 @pytest.mark.parametrize("flags", [(), ("--continue",), ("--continue", "--from-db", "5")])

@@ -4,6 +4,7 @@ import itertools
 import signal
 import time
 from contextlib import closing, contextmanager
+from functools import partial
 
 import pytest
 import redis as redis_py
@@ -170,6 +171,38 @@ def test_only_what_is_about_to_expire_may_differ(cluster, new, balsadb, monkeypa
             has.hset("hash", "brief", 1)
             has.hexpire("hash", seconds, "brief")
             assert copier.sync([b"hash"]).differed == differed
+
+
+@pytest.mark.parametrize("whole_bytes", [1, copying.WHOLE_BYTES_MAX])
+def test_a_pending_entry_that_its_consumer_renews_is_not_idle_here(
+    cluster, old, new, monkeypatch, whole_bytes
+):
+    monkeypatch.setattr(copying, "WHOLE_BYTES_MAX", whole_bytes)
+    old.xadd("jobs", {"a": 1}, "1-0")
+    old.xgroup_create("jobs", "group", 0)
+    old.xclaim("jobs", "group", "worker", 0, ["1-0"], idle=600_000, force=True, justid=True)
+    renew = partial(old.xclaim, "jobs", "group", "worker", 0, ["1-0"], justid=True)
+    after_each_comparison(monkeypatch, renew, times=1)
+    assert import_(cluster, url_of(old))
+    assert new.xautoclaim("jobs", "group", "other", 300_000)[1] == []
+
+
+def test_a_library_that_the_source_replaces_meanwhile_is_replaced_here(cluster, old, new, monkeypatch):
+    library = "#!lua name={0}\nredis.register_function('{1}', function() return '{0}' end)"
+    old.function_load(library.format("first", "version"))
+    new.function_load(library.format("ours", "other"))
+
+    def rename():
+        old.function_delete("first")
+        old.function_load(library.format("second", "version"))
+
+    after_each_comparison(monkeypatch, rename, times=1)
+    try:
+        assert import_(cluster, url_of(old))
+        assert (new.fcall("version", 0), new.fcall("other", 0)) == (b"second", b"ours")
+    finally:
+        new.function_flush()
+        old.function_flush()
 
 
 def test_keys_that_expire_early_here_fail_the_import(cluster, old, new, monkeypatch, capsys):

@@ -8,6 +8,7 @@ standstill.py     tells from a server's count of changes whether its data has st
 following.py      tracks changed keys through keyspace notifications, which make the copy quick
 key_set.py        a set of keys whose memory is bounded
 copying.py        compares and copies a batch of keys
+functions.py      copies the function libraries
 pool.py           the threads that work on the batches
 importer.py       the copy and compare passes over all keys
 verdict.py        decides whether both sides are equal

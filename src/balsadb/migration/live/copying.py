@@ -261,7 +261,7 @@ def is_same(payload: bytes, own: bytes) -> bool:
     if payload == own:
         return True
     try:
-        return bool(_comparable(load(unseal(payload))) == _comparable(load(unseal(own))))
+        return _is_equal(load(unseal(payload)), load(unseal(own)))
     except (BadPayloadError, CommandFailed):
         return False
 
@@ -277,7 +277,13 @@ def _differs_at(horizon: Callable[[], int], there: _Dumped, here: _Dumped, has_s
         return True
     if theirs is None or ours is None:
         return theirs is not ours
-    return not has_same_expiry or bool(_comparable(theirs) != _comparable(ours))
+    return not (has_same_expiry and _is_equal(theirs, ours))
+
+
+def _is_equal(theirs: Content, ours: Content) -> bool:
+    if isinstance(theirs, Entries) and isinstance(ours, Entries):
+        return theirs.entries == ours.entries and stream_groups.are_equal(theirs, ours)
+    return bool(_comparable(theirs) == _comparable(ours))
 
 
 def _comparable(content: Content) -> Any:
@@ -288,8 +294,6 @@ def _comparable(content: Content) -> Any:
             return dict(content.pairs)
         case Fields():
             return dict(content.pairs), content.deadlines
-        case Entries():
-            return content.entries, stream_groups.comparable(content)
         case JsonText():
             return JsonText, slices.compact(content.text)
         case _:

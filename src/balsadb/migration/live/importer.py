@@ -14,19 +14,17 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from balsadb.errors import CommandError, UsageError
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import ROBUST
-from balsadb.kv.rdb.payload import relabel, unseal
 from balsadb.migration.failures import Failures
 from balsadb.migration.live.copying import Copier, Outcome
 from balsadb.migration.live.following import Follower
+from balsadb.migration.live.functions import Functions
 from balsadb.migration.live.key_set import KeySet
 from balsadb.migration.live.pool import Pool
 from balsadb.migration.live.server import SCANNED, Counts, SourceUnreachable
 from balsadb.migration.live.source import Source
 from balsadb.migration.live.standstill import Motion, Position
 from balsadb.migration.selection import Selection
-from balsadb.migration.target import Target, is_refusal
+from balsadb.migration.target import Target
 from balsadb.util.printable import say
 
 if TYPE_CHECKING:
@@ -64,6 +62,7 @@ class Importer:
         self._copiers: dict[int, Copier] = {}
         """One `Copier` for each source database that has had keys during this import."""
         self._pool: Pool[Outcome] = Pool(THREADS)
+        self._functions = Functions(source, target)
         self._streams = KeySet()
         """Streams with consumer groups, for which XREADGROUP, XACK and XCLAIM send no notification."""
 
@@ -112,7 +111,7 @@ class Importer:
         self.failures = Failures()
         differed = self._pass(progress, "looked up", self.source.scan, Copier.copy_missing)
         differed += self._pass(progress, "compared", self._scan_here, Copier.sync)
-        self._copy_functions()
+        self._functions.copy(self.failures)
         return differed
 
     def catch_up(self) -> int:
@@ -173,20 +172,6 @@ class Importer:
                 "or import the other databases one at a time with --from-db"
             )
         return ""
-
-    def _copy_functions(self) -> None:
-        """Copy the source's function libraries, if it has any."""
-        try:
-            for payload in dict.fromkeys(server.ask(0, "FUNCTION", "DUMP") for server in self.source.servers):
-                if unseal(known := relabel(payload, ROBUST)):
-                    self._target.clerk(0).execute("FUNCTION", "RESTORE", known, "REPLACE")
-        except CommandFailed:
-            self.failures.add_other("the functions", "their payload is damaged, or of an unknown version")
-        except CommandError as error:
-            if not is_refusal(error):
-                raise
-            if not str(error).startswith("ERR unknown command"):  # Redis before 7.0 has no functions
-                self.failures.add_other("the functions", str(error))
 
     def _stop_following(self) -> None:
         while self._followers:
