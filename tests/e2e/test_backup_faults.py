@@ -202,7 +202,8 @@ class World:
         if self.what.startswith("backup"):
             return ["backup", f"{BUCKET if self.in_bucket else self.target}/new.balsa", "--from", address]
         source = BUCKET if self.in_bucket else self.sources / ("node" if "node" in self.what else "backups")
-        return ["restore", source, "--id", 1, "--cluster", CLUSTER, "--data-dir", self.target]
+        force = ["--force"] if self.what == "restore of a node" else []  # it is one node of several
+        return ["restore", source, *force, "--id", 1, "--cluster", CLUSTER, "--data-dir", self.target]
 
     def result(self):
         """Return the records of the backup, or of the node; None when nothing passes for one."""
