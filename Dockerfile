@@ -4,7 +4,7 @@
 #   docker build -t balsadb .
 #   docker run -e BALSADB_INSECURE=1 -p 127.0.0.1:6379:7001 balsadb
 
-FROM python:3.11-slim-bookworm AS build
+FROM python:3.14-slim-bookworm AS build
 WORKDIR /src
 RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev
 COPY pyproject.toml hatch_build.py README.md ./
@@ -17,7 +17,7 @@ ARG BALSADB_NATIVE=1
 RUN python -m venv /opt/balsadb \
     && /opt/balsadb/bin/pip install --no-cache-dir --constraint constraints.txt '.[s3]'
 
-FROM python:3.11-slim-bookworm
+FROM python:3.14-slim-bookworm
 RUN groupadd --system --gid 10001 balsadb \
     && useradd --system --uid 10001 --gid balsadb --no-create-home --home-dir /var/lib/balsadb \
                --shell /usr/sbin/nologin balsadb \

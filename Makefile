@@ -84,7 +84,7 @@ $(VENV)/.with-%: pyproject.toml $(LOCK) $(BROKEN) | $(BIN)/pip
 lock: | $(BIN)/pip
 	$(PIP) uv
 	$(BIN)/uv pip compile --quiet pyproject.toml $(addprefix --extra=,compiler check test dev) --universal \
-		--python-version 3.11 --no-annotate --custom-compile-command 'make lock' $(if $(UPGRADE),--upgrade) -o $(LOCK)
+		--python-version 3.14 --no-annotate --custom-compile-command 'make lock' $(if $(UPGRADE),--upgrade) -o $(LOCK)
 
 # A three-node cluster on this machine; Ctrl-C ends it.
 run: $(READY)
@@ -107,7 +107,7 @@ test-all:
 	@.ci/install
 	@MAKEFLAGS="VENV=.venv-ci NATIVE=.venv-ci-native" $(EVERYTHING) \
 		$(PYTHON) .ci/run_stages.py --resume build/test-all test-long test-kubernetes test-alone mutants ci \
-		test-native-alone test-native-long test-oldest-libraries test-newest-python test-same-results test-levels \
+		test-native-alone test-native-long test-oldest-libraries test-levels \
 		test-without-linux 'outages PAGE=' test-last-release test-properties test-searches sim sim-kinds
 
 # What follows other projects' newest releases, and may fail without a change of ours.

@@ -17,8 +17,8 @@ KUBERNETES := tests/deploy/test_kubernetes.py
 EVERYTHING := PATH="$(CURDIR)/.venv-tools/bin:$$PATH" BALSADB_TEST_EVERYTHING=1
 
 .PHONY: test-rest test-usual test-promises test-crashes test-native test-without-linux test-properties test-long \
-	test-kubernetes test-alone test-native-long test-native-alone test-newest-python test-oldest-libraries \
-	test-same-results test-last-release test-levels sim-kinds test-searches test-settings
+	test-kubernetes test-alone test-native-long test-native-alone test-oldest-libraries \
+	test-last-release test-levels sim-kinds test-searches test-settings
 
 # The short tests that `make test` leaves out, and those that its last run skipped for a missing program.
 test-rest: $(TOOLS)
@@ -70,13 +70,12 @@ test-native-long: $(NATIVE_READY)
 test-native-alone: $(NATIVE_READY)
 	$(NATIVE)/bin/python $(PYTEST) -m alone $(COMPILED)
 
-# `make test-usual` on the newest supported Python, and on the oldest with the lowest versions of all libraries.
-test-newest-python test-oldest-libraries: $(TOOLS)
-	.ci/other-pythons $(BIN)/uv $(@:test-%=%)
-
-# The fuzzer's inputs must give equal replies and checksums on the oldest and the newest Python.
-test-same-results: $(TOOLS)
-	.ci/other-pythons $(BIN)/uv same-results $(if $(RUNS),--seeds $(RUNS)) $(if $(SEED),--seed $(SEED))
+# `make test-usual` with the lowest versions of the libraries that users' programs bring. Their own deprecation
+# warnings are not our concern.
+test-oldest-libraries: $(TOOLS)
+	$(BIN)/uv venv --quiet --clear --seed --python $(BIN)/python .venv-oldest
+	$(BIN)/uv pip install --quiet --python .venv-oldest/bin/python --resolution lowest-direct -e '.[check,test,dev]'
+	PYTEST_ADDOPTS="-W ignore::DeprecationWarning" $(MAKE) test-usual VENV=.venv-oldest TEST=
 
 # The last release's own tests, and the examples of its manual, against this version.
 test-last-release: $(TOOLS)

@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
 
 from lan import Lan
 from systems import Ours, System
@@ -16,9 +15,6 @@ from tables import Runs
 PLAIN = "plain"
 COMPILED = "compiled"
 RELEASE = "last release"
-
-T = TypeVar("T")
-S = TypeVar("S", bound=System)
 
 
 @dataclass
@@ -42,7 +38,7 @@ class Experiment:
         """Record the result of one run."""
         self.tables.setdefault(table, {}).setdefault((row, column), []).append(value)
 
-    def start(self, system: S) -> S:
+    def start[S: System](self, system: S) -> S:
         """Start a system, which ends with the experiment."""
         if system.version and not isinstance(system, Ours):
             self.peers.append(f"{system.name} {system.version}")
@@ -61,7 +57,7 @@ class Experiment:
         command = [*prefix, self.builds.get(name, sys.executable), "-P", "-m", "balsadb.cli.serve"]
         return self.start(Ours(self.directory / name, nodes, settings, command, lan))
 
-    def turns(self, items: Iterable[T], share: float = 1) -> Iterator[T]:
+    def turns[T](self, items: Iterable[T], share: float = 1) -> Iterator[T]:
         """Yield each item once a round, for a share of the usual rounds but at least two.
 
         Every other round is reversed, so that a drift in the machine's speed favors no item.

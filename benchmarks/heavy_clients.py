@@ -69,7 +69,7 @@ class Request:
         name = self._read.name
         self._outcomes.sent[name] += 1
         try:
-            async with asyncio.timeout(patience):  # on Python 3.11, wait_for can swallow a cancellation
+            async with asyncio.timeout(patience):
                 error = await self._converse(address, is_slow)
         except TimeoutError:
             return

@@ -6,11 +6,10 @@ import itertools
 import json
 import random
 from collections.abc import Callable, Iterator
-from typing import TypeAlias
 
 import numpy as np
 
-Argv: TypeAlias = list[bytes]
+type Argv = list[bytes]
 
 LONG_DIMENSIONS = 3072
 SHORT_DIMENSIONS = 128

@@ -20,7 +20,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import hiredis
 
@@ -38,7 +38,7 @@ READERS = 16
 PARTS = ("read", "delete", "expire")
 DELETE = b"return redis.call('DEL', unpack(KEYS))"
 MEASURE = b"local n = 0 for _, key in ipairs(KEYS) do n = n + redis.call('STRLEN', key) end return n"
-Command: TypeAlias = tuple[bytes | int, ...]
+type Command = tuple[bytes | int, ...]
 
 
 class Cap:

@@ -86,7 +86,7 @@ class _Client:
                 writer.write(pack_command(*command.split()))
                 line = await reader.readuntil()
                 return await reader.readuntil() if line.startswith(b"$") and line != NIL else line
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             if self._streams:
                 self._streams[1].close()
             self._streams = None

@@ -53,7 +53,7 @@ def probe(address: str, pipe: Pipe) -> None:
     while not pipe.poll(max(0.0, due - time.monotonic())):
         try:
             reply = client.ask("GET", "probe") if count % 2 else client.ask("SET", "probe", PROBE_VALUE)
-        except (OSError, BenchError):  # the node is killed, which the rig notices itself
+        except OSError, BenchError:  # the node is killed, which the rig notices itself
             break
         finally:
             longest = max(longest, time.monotonic() - due)

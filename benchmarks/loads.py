@@ -241,7 +241,7 @@ def parse_report(output: str) -> Result:
             first_error=str(report.get("first_error", "")),
             steps=tuple((float(ms), float(count)) for ms, count in report.get("steps", ())),
         )
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise BenchError(f"a load generator printed something unexpected: {output!r}") from None
 
 

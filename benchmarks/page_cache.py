@@ -177,7 +177,7 @@ def main() -> None:
             load = Load(connection, int(options.gigabytes * 1e9) // VALUE_BYTES)
             try:
                 rows = list(measure(cluster.nodes[1].pid or 0, load, Path(name)))
-            except (BenchError, OSError):
+            except BenchError, OSError:
                 say(cluster.nodes[1].log_tail())
                 raise
     head = [f"{options.gigabytes:g} GB, one run", *HEADINGS]

@@ -244,7 +244,7 @@ def _status(endpoint: str) -> dict[str, str] | None:
     try:
         with urllib.request.urlopen(request, timeout=1.0) as response:
             answer = json.load(response)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return {"member_id": answer["header"]["member_id"], "leader": answer.get("leader", "0")}
 

@@ -31,8 +31,8 @@ PACKAGES: Final[Mapping[str, str]] = {
     "kube-controller-manager": "",
     "kubectl": "",
     "make": "make",
-    "node": "nodejs",  # runs Redis clients in JavaScript
-    "npm": "npm",  # installs them
+    "node": "",  # runs Redis clients in JavaScript
+    "npm": "",  # installs them
     "openssl": "openssl",  # makes certificates
     "prometheus-redis-exporter": "prometheus-redis-exporter",  # reads INFO
     "promtool": "prometheus",  # runs the alert rules
@@ -120,9 +120,8 @@ def leave_out(what: str) -> NoReturn:
 
 
 def unpack(archive: Path, target: Path) -> None:
-    """Unpack a tar file; Python 3.11.3 and earlier have no filters."""
+    """Unpack a tar file."""
     with tarfile.open(archive) as file:
-        file.extraction_filter = getattr(tarfile, "data_filter", lambda member, path: member)
         file.extractall(target)
 
 

@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:  # .ci/run installs Debian's packages, and some tests make network namespaces
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v5
@@ -44,7 +44,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: make test-usual
       - if: failure()
         uses: actions/upload-artifact@v6

@@ -24,7 +24,7 @@ jobs:
           - { name: soak, make: "soak SEED=${{ github.run_number }}" }
           - { name: ecosystem, make: test-ecosystem }
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v5
@@ -32,9 +32,6 @@ jobs:
           fetch-depth: 0  # tests upgrade clusters of earlier releases
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - name: Put the newest supported Python on the PATH, beside the oldest
-        if: matrix.name == 'test-all'
-        run: pip install --constraint .ci/constraints.txt uv && UV_PYTHON_BIN_DIR=/usr/local/bin uv python install 3.14
       - run: make ${{ matrix.make }}
       - if: always()
         uses: actions/upload-artifact@v6

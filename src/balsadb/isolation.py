@@ -26,7 +26,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from balsadb.client.config.credentials import make_credentials
 from balsadb.client.protocol.encoding import Word, to_python
@@ -41,7 +41,7 @@ from balsadb.util.password_file import read_password_file
 RETRY_SECONDS: Final = 60.0
 """How long a command is retried, for example during an election. It allows for a busy machine."""
 
-Connections: TypeAlias = dict[tuple[str, str], bool]
+type Connections = dict[tuple[str, str], bool]
 """For the id and address of each client connection, whether it subscribes or monitors."""
 
 

@@ -543,7 +543,7 @@ def _raft_facts(client_address: str, password: str | None = None, tls: TlsSettin
     try:
         credentials = make_credentials(None, password)
         return parse_info(ask(parse_address(client_address), ["INFO", "raft"], ASK_SECONDS, credentials, tls))
-    except (ClientError, ProtocolError):
+    except ClientError, ProtocolError:
         return {}
 
 

@@ -12,14 +12,12 @@ from packaging.utils import canonicalize_name
 ROOT = Path(__file__).parents[2]
 
 
-@pytest.mark.parametrize("python", ["3.11", "3.14"])
 @pytest.mark.parametrize(
     ("system", "machine"), [("linux", "x86_64"), ("darwin", "x86_64"), ("darwin", "arm64")]
 )
-def test_every_requirement_is_pinned_to_a_version_that_it_allows(system, machine, python):
+def test_every_requirement_is_pinned_to_a_version_that_it_allows(system, machine):
     def applying(lines):
         there = {"sys_platform": system, "platform_machine": machine}
-        there |= {"python_version": python, "python_full_version": f"{python}.2"}
         return [one for one in map(Requirement, lines) if one.marker is None or one.marker.evaluate(there)]
 
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]

@@ -1,4 +1,4 @@
-"""`.ci/python.py` finds a Python for the server when it runs on one that is too new."""
+"""`.ci/python.py` finds a Python for the server when it runs on another version."""
 
 from __future__ import annotations
 
@@ -35,21 +35,20 @@ def choose(path: Path, **variables: str) -> subprocess.CompletedProcess[str]:
 
 def test_it_knows_the_versions_that_the_package_allows():
     allowed = SpecifierSet(tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["requires-python"])
-    assert runpy.run_path(str(SCRIPT))["SUPPORTED"] == tuple(allowed.filter(f"3.{n}" for n in range(30)))
+    assert [runpy.run_path(str(SCRIPT))["VERSION"]] == list(allowed.filter(f"3.{n}" for n in range(30)))
 
 
 @pytest.mark.slow
-def test_the_newest_supported_one_that_starts_is_taken_from_the_path(tmp_path):
-    program(tmp_path / "python3.11", "echo 3.11 /older")
-    program(tmp_path / "python3.12", "echo 3.12 /with a space/python")
-    program(tmp_path / "python3.13", "exit 127")  # as pyenv's shim of an inactive version
+def test_a_supported_one_that_starts_is_taken_from_the_path(tmp_path):
+    program(tmp_path / "python3.14", "exit 127")  # as pyenv's shim of an inactive version
+    program(tmp_path / "python", "echo 3.14 /with a space/python")
     uv(tmp_path, "exit 1")
     assert choose(tmp_path).stdout == "/with a space/python\n"
 
 
 @pytest.mark.slow
 def test_without_one_uv_is_asked(tmp_path):
-    uv(tmp_path, 'case "$*" in "run "*"--python 3.13 "*) echo 3.13 /fetched;; *) exit 2;; esac')
+    uv(tmp_path, 'case "$*" in "run "*"--python 3.14 "*) echo 3.14 /fetched;; *) exit 2;; esac')
     assert choose(tmp_path).stdout == "/fetched\n"
 
 
@@ -58,14 +57,14 @@ def test_a_failed_download_says_what_to_do(tmp_path):
     uv(tmp_path, "exit 2")
     done = choose(tmp_path)
     assert (done.returncode, done.stdout) == (1, "")
-    assert "Install Python 3.11 to 3.14" in done.stderr
+    assert "Install Python 3.14" in done.stderr
 
 
 @pytest.mark.slow
 def test_an_inactive_version_of_pyenv_saves_the_download(tmp_path):
-    programs = tmp_path / ".pyenv/versions/3.12.1/bin"
+    programs = tmp_path / ".pyenv/versions/3.14.1/bin"
     programs.mkdir(parents=True)
-    program(programs / "python3", "echo 3.12 /of/pyenv")
+    program(programs / "python3", "echo 3.14 /of/pyenv")
     uv(tmp_path, "exit 1")
     assert choose(tmp_path).stdout == "/of/pyenv\n"
 
@@ -80,7 +79,7 @@ def test_an_inactive_version_of_pyenv_saves_the_download(tmp_path):
     ],
 )
 def test_uv_gets_one_preference_and_the_users_wins(tmp_path, variables, seen):
-    uv(tmp_path, 'case "$*" in *managed-python*) exit 2;; esac; echo 3.13 "/$UV_PYTHON_PREFERENCE"')
+    uv(tmp_path, 'case "$*" in *managed-python*) exit 2;; esac; echo 3.14 "/$UV_PYTHON_PREFERENCE"')
     assert choose(tmp_path, **variables).stdout == f"/{seen}\n"
 
 
@@ -90,35 +89,9 @@ def test_a_uv_that_does_not_start_is_replaced(tmp_path, monkeypatch):
     own = tmp_path / ".venv-uv/bin"
     own.mkdir(parents=True)
     program(own / "python", "exit 0")
-    uv(own, "echo 3.13 /fetched")
+    uv(own, "echo 3.14 /fetched")
     fetch = runpy.run_path(str(SCRIPT))["fetch"]
     monkeypatch.setitem(fetch.__globals__, "ROOT", tmp_path)
     monkeypatch.setattr(sys, "executable", str(own / "python"))
     monkeypatch.setenv("PATH", str(tmp_path))
     assert fetch() == "/fetched"
-
-
-def listed(path: Path, option: str) -> list[str]:
-    """Run the script as if the Python that runs it were not supported."""
-    code = AS_3_15.replace("runpy.run_path", "sys.executable = '/none'; runpy.run_path")
-    environment = {"PATH": str(path), "HOME": str(path)}
-    return subprocess.check_output([sys.executable, "-c", code, option], env=environment, text=True).split()
-
-
-@pytest.mark.slow
-def test_the_oldest_is_chosen_by_its_full_version(tmp_path):
-    program(tmp_path / "python3", "echo 3.11.10 /first/on/the/path")
-    program(tmp_path / "python3.11", "echo 3.11.2 /of/debian")
-    program(tmp_path / "python3.12", "echo 3.12.0 /newer")
-    assert listed(tmp_path, "--all") == ["/of/debian", "/first/on/the/path", "/newer"]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("present", "chosen"), [("3.13.9", "/fetched"), ("3.14.0", "/present")])
-def test_the_newest_is_the_newest_supported_one_and_not_that_of_the_machine(tmp_path, present, chosen):
-    present_one = tmp_path / "present"
-    program(tmp_path / "python3", f"echo {present} {present_one}")
-    program(present_one, f"echo {present} {present_one}")
-    uv(tmp_path, 'case "$*" in *"--python 3.14 "*) echo 3.14.1 /fetched;; *) exit 2;; esac')
-    (found,) = listed(tmp_path, "--newest")
-    assert found.removeprefix(str(tmp_path)) == chosen

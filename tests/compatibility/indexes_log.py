@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import random
-import sys
 from collections.abc import Iterator
 
 from kv.conftest import Fed
@@ -21,8 +20,6 @@ TYPES = {
     "n": "NUMERIC",
     "v": "VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2",
 }
-CAN_SEARCH = sys.version_info >= (3, 11, 5)
-"""On earlier versions, 0.5.0 raises SystemError while it parses a query."""
 
 
 def commands(rng: random.Random) -> Iterator[list[str]]:
@@ -61,8 +58,6 @@ def transcript() -> Iterator[str]:
     fed = Fed(5)
     machine = fed.machine
     for command in commands(random.Random(1)):
-        if command[0] == "FT.SEARCH" and not CAN_SEARCH:
-            continue
         reply = fed.do([word.encode() for word in command])
         costs = machine._space.looked, machine._space.elements, machine.spent
         yield ascii((command[0], reply, machine.checksum, costs, machine.databases.total_size))

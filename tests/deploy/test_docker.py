@@ -64,7 +64,7 @@ def test_every_instruction_is_one_of_dockers():
 
 def test_it_has_two_stages_of_one_pinned_image_and_only_the_environment_is_taken_over():
     bases = [rest.split()[0] for name, rest in STEPS if name == "FROM"]
-    assert bases == ["python:3.11-slim-bookworm"] * 2
+    assert bases == ["python:3.14-slim-bookworm"] * 2
     assert [rest for name, rest in FINAL if name == "COPY"] == ["--from=build /opt/balsadb /opt/balsadb"]
 
 

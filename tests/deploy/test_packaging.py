@@ -140,8 +140,6 @@ def test_the_client_by_itself_needs_no_part_of_a_server(client_only, tmp_path):
         assert run(client_only, "-c", USE, *cluster.servers, cwd=tmp_path) == "b'hello'\n"
         use = "import sys; from balsadb.redis import Redis; print(Redis(sys.argv[1]).get('greeting'))"
         lend("redis", tmp_path)
-        if find_spec("async_timeout"):  # redis-py needs it before Python 3.11.3
-            lend("async_timeout", tmp_path)
         assert run(client_only, "-c", use, *cluster.servers, cwd=tmp_path) == "b'hello'\n"
 
 
@@ -191,7 +189,7 @@ def test_the_wheel_says_what_it_is_and_what_it_needs(wheel):
         assert b"balsadb = balsadb.cli.main:main" in archive.read(f"{path}/entry_points.txt")
     assert facts["Name"] == "balsadb"
     assert facts["Version"] == __version__
-    assert set(facts["Requires-Python"].split(",")) == {">=3.11", "<3.15"}
+    assert set(facts["Requires-Python"].split(",")) == {">=3.14", "<3.15"}
     assert facts["Summary"].startswith("A fault-tolerant")
     assert facts["Description-Content-Type"] == "text/markdown"
     assert facts.get_payload().startswith("# BalsaDB")

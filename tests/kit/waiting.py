@@ -5,16 +5,13 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class TimedOut(AssertionError):
     """Not a `TimeoutError`, which code that expects an `OSError` would swallow."""
 
 
-def wait_until(
+def wait_until[T](
     condition: Callable[[], T | None],
     seconds: float = 60,
     what: str = "a condition",

@@ -70,7 +70,7 @@ class Sentinels:
             try:
                 replicas = redis.Redis(port=self._master()).info("replication")
                 known = self._sentinel.sentinel_master("mymaster")
-            except (redis.RedisError, OSError):
+            except redis.RedisError, OSError:
                 return False
             online = [replicas.get(f"slave{number}", {}).get("state") for number in range(2)]
             return online == ["online"] * 2 and (known["num-slaves"], known["num-other-sentinels"]) == (2, 2)

@@ -1,8 +1,6 @@
 """Calls that the program itself disturbs, and logins that an outage refuses."""
 
 import asyncio
-import contextvars
-import gc
 import signal
 import threading
 import time
@@ -12,7 +10,6 @@ import redis
 
 from balsadb.redis import Connection, NotApplied, Redis
 from balsadb.redis import asyncio as twin
-from installed import require_package
 
 pytestmark = pytest.mark.slow
 
@@ -55,32 +52,6 @@ def test_a_pop_outlasts_a_blocked_event_loop(url):
 
     result, left = asyncio.run(pop())
     assert left == 1 or list(result) == [b"jobs", b"job"]
-
-
-def changes_its_context(function):
-    """Tell whether a function sets a variable, even briefly. In a finalizer that can crash Python 3.11."""
-    context = contextvars.Context()
-    context.run(contextvars.ContextVar("own").set, 1)
-    (variables,) = gc.get_referents(context)
-    context.run(function)
-    return gc.get_referents(context)[0] is not variables
-
-
-def test_a_finalizer_may_connect_and_disconnect(url):
-    variable = contextvars.ContextVar("other")
-    assert changes_its_context(lambda: variable.reset(variable.set(1)))
-    with Redis.from_url(url) as client:
-        assert not changes_its_context(lambda: (client.ping(), client.quit(), client.ping()))
-
-
-def test_a_result_of_celery_may_be_garbage_collected(url):
-    require_package("celery")
-    from celery import Celery
-
-    import balsadb.redis.celery  # noqa: F401
-
-    consumer = Celery(backend=url, set_as_current=False).backend.result_consumer
-    assert not changes_its_context(lambda: consumer.cancel_for("task"))
 
 
 def test_a_login_that_an_outage_refuses_is_a_connection_error(monkeypatch):

@@ -75,7 +75,7 @@ class Deployment:
         """Return the number of Python objects that a node or the proxy last reported."""
         try:
             return int((self.scratch / "heaps" / str(pid)).read_bytes())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return None
 
 

@@ -69,7 +69,7 @@ class Soak:
     def _noting(self, what: str) -> Iterator[None]:
         try:
             yield
-        except (Exception, KeyboardInterrupt):
+        except Exception, KeyboardInterrupt:
             self.findings.append(f"{what} ended early: {traceback.format_exc()}")
 
     @contextlib.contextmanager

@@ -119,7 +119,7 @@ class Sampler:
         try:
             with urllib.request.urlopen(f"http://{node.http_address}/status", timeout=ASK_SECONDS) as page:
                 status = json.load(page)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return  # a fault has struck the node
         for kind in ("sessions", "connections"):
             yield Name(kind, f"node {node.id}"), status[kind]

@@ -48,7 +48,7 @@ class StallMeter:
                 self._note(stall)
 
     def _note(self, stall: Stall) -> None:
-        longest = Stall(*map(max, self._longest, stall))
+        longest = Stall(*map(max, self._longest, stall, strict=True))
         if longest != self._longest:
             self._longest = longest
             with open(self._path, "a") as file:

@@ -74,7 +74,7 @@ def normal(value):
         return json.loads(value)
     try:
         number = float(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return value
     return "nan" if math.isnan(number) else float(f"{number:.5g}") + 0.0 if abs(number) > 1e-6 else 0.0
 

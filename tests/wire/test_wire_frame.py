@@ -76,7 +76,7 @@ def test_every_kind_of_message_arrives_as_it_was_sent(message):
 
 
 def test_the_samples_above_cover_every_kind_of_message():
-    assert {type(message) for message in MESSAGES} >= set(get_args(Message)[: len(MESSAGES)])
+    assert {type(message) for message in MESSAGES} >= set(get_args(Message.__value__)[: len(MESSAGES)])
 
 
 def test_one_frame_carries_many_messages_in_order():

@@ -21,7 +21,7 @@ def claim(host: str, ports: Iterable[int]) -> bool:
             marker = claims.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
             try:
                 marker.bind((host, port))
-            except (OSError, OverflowError):
+            except OSError, OverflowError:
                 return False
             if not is_free(host, port):
                 return False

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from typing import TypeVar
 
 from balsadb.cli.output import say_value
 from balsadb.cli.shard.choice import owner_of
@@ -17,8 +16,6 @@ from balsadb.client.config.resolution import find_target
 from balsadb.client.core.call import ClerkOptions
 from balsadb.client.tools.contact import Contact, make_clerk
 from balsadb.errors import NotApplied, OutcomeUnknown
-
-T = TypeVar("T")
 
 # For a single call, skip discovering the members and the leader, and fail at once if no server listens.
 ONE_CALL = ClerkOptions(prefer_leader=False, discover=False, fail_fast=True)
@@ -49,7 +46,7 @@ def delete(contact: Contact, seconds: float, database: int | None, keys: list[st
     print(_once(contact, seconds, database, lambda clerk: clerk.delete(*map(os.fsencode, keys))))
 
 
-def _once(
+def _once[T](
     contact: Contact, seconds: float, database: int | None, operation: Callable[[BlockingClerk], T]
 ) -> T:
     def call(servers: Contact) -> T:

@@ -142,7 +142,7 @@ def _machine(directory: str) -> Iterator[StateMachine]:
                 try:
                     machine = stack.enter_context(committed_machine(*_where(report)))
                     break
-                except (DataError, FileNotFoundError):
+                except DataError, FileNotFoundError:
                     if report.process is None or attempt == LOOKS:
                         raise
             yield machine

@@ -85,7 +85,7 @@ def survey_shards(contact: Contact, seconds: float, answers: list[Answer]) -> li
     ]
     try:
         shards = find_shards(replace(contact, servers=",".join(knowing)), seconds) if knowing else []
-    except (NoServer, OutcomeUnknown):  # they have gone since they answered
+    except NoServer, OutcomeUnknown:  # they have gone since they answered
         shards = []
     return at_once(lambda found: _survey_one(found, shards, answers, seconds), shards) or [Cluster(answers)]
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from datetime import timedelta
 from threading import get_ident
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, Unpack, overload
 
 from balsadb.client.batch import Batch, as_transaction, checked, in_rounds, read_all
 from balsadb.client.commands import Commands
@@ -27,8 +27,6 @@ from balsadb.client.recipes.tasks import AsyncSteps
 from balsadb.client.transport.aio_sockets import AsyncSockets, Connection
 from balsadb.client.transport.fork import tell_when_forked
 from balsadb.errors import ClientError, CommandError, NotApplied, ReplyLost, UsageError
-
-T = TypeVar("T")
 
 
 class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text]):
@@ -259,7 +257,7 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
 
         return scan
 
-    async def _run(self, operation: Operation[T]) -> T:
+    async def _run[T](self, operation: Operation[T]) -> T:
         if operation.wait is not None or operation.command.seconds:
             return self._read(operation, await self._wait(operation))
         if operation.renews:
@@ -380,8 +378,6 @@ class Clerk(Recipes[Text], AsyncSteps, Changes[Text], Commands[Text], Front[Text
             sockets = self._sockets = AsyncSockets(self._core, self._tls, self._loop, _resolve)
             sockets.receiver = self
             tell_when_forked(self)
-        # Check the thread id instead of calling `get_running_loop`, which before Python 3.12 makes a system
-        # call and is too slow for every command.
         elif not sockets.loop.is_running() or self._thread != get_ident():
             raise UsageError(
                 "a Clerk belongs to the process and event loop in which it was first used; make another one"

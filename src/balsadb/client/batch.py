@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from datetime import timedelta
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from balsadb.client.commands import Commands
 from balsadb.client.failover.routes import NEAR_COMMANDS, QUICK_READ, route_of
@@ -19,10 +19,8 @@ from balsadb.client.protocol.encoding import Command, Kind, Word, to_python, tra
 from balsadb.client.protocol.operations import Operation
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown, ReplyLost
 
-R = TypeVar("R", covariant=True)
 
-
-class Batch(Commands[Any], Generic[R]):
+class Batch[R](Commands[Any]):
     """Queues operations; `run` sends them and returns their results in order.
 
     Each method adds one operation and returns the batch, so calls can be chained. Blocking commands such as

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, Unpack, overload
 
 from balsadb.client.batch import Batch, as_transaction, checked, in_rounds, read_all
 from balsadb.client.commands import Commands
@@ -28,8 +28,6 @@ from balsadb.client.recipes.threads import BlockingSteps
 from balsadb.client.transport.primaries import Primaries
 from balsadb.client.transport.sockets import Sockets
 from balsadb.errors import ClientError, CommandError, NotApplied, ReplyLost
-
-T = TypeVar("T")
 
 
 class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text], Front[Text]):
@@ -227,7 +225,7 @@ class BlockingClerk(Recipes[Text], BlockingSteps, Changes[Text], Commands[Text],
 
         return scan
 
-    def _run(self, operation: Operation[T]) -> T:
+    def _run[T](self, operation: Operation[T]) -> T:
         if operation.wait is not None or operation.command.seconds:
             return self._read(operation, self._wait(operation))
         if operation.renews:

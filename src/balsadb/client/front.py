@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeAlias, TypedDict, cast
+from typing import Any, Self, TypedDict, TypeVar, cast
 
 from balsadb.client.config.credentials import make_credentials
 from balsadb.client.config.log import warn
@@ -24,22 +24,14 @@ from balsadb.client.protocol.revisions import Revisions
 from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
 
-if TYPE_CHECKING:
-    from typing_extensions import TypeVar
+Text = TypeVar("Text", bytes, str, default=bytes)
 
-    Text = TypeVar("Text", bytes, str, default=bytes)
-else:
-    from typing import TypeVar
-
-    Text = TypeVar("Text", bytes, str)
-
-T = TypeVar("T")
 
 DEFAULT_TIMEOUT = 10.0
 """Default limit for one call in seconds, retries included."""
 
 
-Servers: TypeAlias = "str | Iterable[str] | None"
+type Servers = "str | Iterable[str] | None"
 
 
 class Settings(TypedDict, total=False):
@@ -54,7 +46,7 @@ class Settings(TypedDict, total=False):
     read_leases: bool | None
 
 
-class Front(Generic[Text]):
+class Front[Text: (bytes, str)]:
     """Base of `Clerk` and `BlockingClerk`. `Text` is `bytes`, or `str` with `decode_responses`."""
 
     def __init__(
@@ -144,7 +136,7 @@ class Front(Generic[Text]):
         blocking = 0.0 if operation.wait is None else self._options.first_wait(operation.wait.command())
         return min(seconds, operation.patience - blocking)
 
-    def _read(self, operation: Operation[T], reply: Any) -> T:
+    def _read[T](self, operation: Operation[T], reply: Any) -> T:
         """Convert a reply into the operation's result."""
         value = operation.read(reply)
         return cast(T, to_text(value)) if self._decodes else value

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeAlias, TypeVar
 
 from balsadb.client.protocol.encoding import Word
 
-T = TypeVar("T")
-
-Command: TypeAlias = Sequence[Word]
+type Command = Sequence[Word]
 
 _ARGUMENT_BYTES = 16
 """Bytes added to each argument's size, so that a batch's byte limit also bounds its number of arguments."""
 
 
-def batches(
+def batches[T](
     items: Iterable[T], size: Callable[[T], int], bytes_max: int, items_max: int
 ) -> Iterator[list[T]]:
     """Yield batches in order. An item larger than `bytes_max` gets its own batch."""

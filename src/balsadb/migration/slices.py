@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -30,7 +30,7 @@ _FIRST_SLICE: Final = 8
 DOCUMENT: Final = TYPE_NAMES[JSON]
 _OF_ONE_ITEM: Final = {"string": "GET", DOCUMENT: "JSON.GET"}
 
-Item: TypeAlias = tuple[bytes, ...]
+type Item = tuple[bytes, ...]
 """One item of a value: (value,) for a string or document, (element,) for a list or set, (score, member) for a
 sorted set, (field, value, expiry time or b"") for a hash, and (id, *fields) for a stream."""
 
@@ -65,7 +65,7 @@ def compact(text: bytes) -> bytes:
     """Return a JSON text as a node stores it. Servers differ in how they write numbers and strings."""
     try:
         return msgspec.json.encode(msgspec.json.decode(text))
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return text
 
 
@@ -74,7 +74,7 @@ def _check_string(size: int) -> None:
         raise CommandError(f"it holds {size:,} bytes; a value may have {VALUE_BYTES_MAX >> 20} MiB here")
 
 
-_Reader: TypeAlias = Callable[[Ask, bytes, Any, int], tuple[list[Item], Any]]
+type _Reader = Callable[[Ask, bytes, Any, int], tuple[list[Item], Any]]
 """A function that reads about `count` items of a collection, starting at a cursor (initially 0).
 
 It returns the items and the next cursor, which is None at the end.

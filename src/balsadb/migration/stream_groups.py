@@ -6,14 +6,14 @@ import heapq
 from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby
 from operator import itemgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from balsadb.client.tools.ask import pairs
 from balsadb.kv.rdb.content import Consumer, Entries, ReadingGroup
 from balsadb.kv.types.streams import make_id, next_id, show_id
 from balsadb.migration.batches import Command
 
-Ask: TypeAlias = Callable[..., Any]
+type Ask = Callable[..., Any]
 """Runs a command, given as arguments, and returns the reply. Raises CommandError."""
 
 PENDING_SLICE: Final = 1_000

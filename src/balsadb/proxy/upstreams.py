@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from math import inf
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from balsadb.client.core.call import Address, Call, ClerkOptions, Random
 from balsadb.client.core.cluster.cluster_map import ClusterMap
@@ -63,7 +63,7 @@ class Owner(Protocol):
         ...
 
 
-Drive: TypeAlias = Callable[[Router, Callable[[list[Call]], None]], Driver]
+type Drive = Callable[[Router, Callable[[list[Call]], None]], Driver]
 """Makes the `Driver` of a core, which passes the finished calls to the given function after every event."""
 
 

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 from random import Random
-from typing import TypeAlias
 
 from balsadb.errors import InvariantError
 from balsadb.raft.clock import HeardTime
@@ -22,7 +21,7 @@ from balsadb.raft.ready import Fetch, LogStart, ReadState
 from balsadb.raft.roles import Candidate, Follower, Leader, PreCandidate
 from balsadb.raft.types import NO_NODE, Configuration, Entry, EntryKind, Index, Millis, NodeId, Term
 
-RoleState: TypeAlias = Follower | PreCandidate | Candidate | Leader
+type RoleState = Follower | PreCandidate | Candidate | Leader
 
 
 class Core:

@@ -7,14 +7,14 @@ in). They are plain values: `wire` turns them into bytes, the simulator passes t
 
 from __future__ import annotations
 
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 import msgspec
 from msgspec import Meta
 
 from balsadb.raft.types import NUMBER_MAX, Member
 
-Number: TypeAlias = Annotated[int, Meta(ge=0, le=NUMBER_MAX)]
+type Number = Annotated[int, Meta(ge=0, le=NUMBER_MAX)]
 """A term, index, round, time or node id that came over the network."""
 
 
@@ -217,7 +217,7 @@ class ChangeResponse(Addressed, frozen=True, tag=16):
     """Why the change did not start, as a message for the operator."""
 
 
-Message: TypeAlias = (
+type Message = (
     VoteRequest
     | VoteResponse
     | Append

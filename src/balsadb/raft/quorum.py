@@ -7,12 +7,11 @@ voters and the new ones. A quorum is a majority of *each* half. Learners are in 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TypeAlias
 
 from balsadb.raft.types import Configuration, NodeId
 
-Half: TypeAlias = tuple[NodeId, ...]
-Halves: TypeAlias = tuple[Half, ...]
+type Half = tuple[NodeId, ...]
+type Halves = tuple[Half, ...]
 """The voter sets of a configuration, as sorted tuples: one set, or two during joint consensus."""
 
 
@@ -31,9 +30,7 @@ def agreed_number(halves: Halves, numbers: dict[NodeId, int]) -> int:
     """
     agreed = -1
     for half in halves:
-        reached = []
-        for voter in half:
-            reached.append(numbers.get(voter, 0))  # noqa: PERF401 - a comprehension is a call in Python 3.11
+        reached = [numbers.get(voter, 0) for voter in half]
         reached.sort()
         # The lower median is the highest number that a majority of these voters has reached.
         number = reached[(len(reached) - 1) // 2]

@@ -7,19 +7,19 @@ and sent without copying.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
-NodeId: TypeAlias = int
+type NodeId = int
 """A server's id, 1 or greater. Never used again once removed (rule P5)."""
-Term: TypeAlias = int
+type Term = int
 """Election term; 0 before the first election."""
-Index: TypeAlias = int
+type Index = int
 """Position in the log; the first entry has index 1, and 0 means "before the log"."""
-Round: TypeAlias = int
+type Round = int
 """Number of a ReadIndex round, in which a quorum confirms the leader; counted per term (rule R2)."""
-Millis: TypeAlias = int
+type Millis = int
 """Milliseconds: either a duration, or a point in log time counted from the Unix epoch."""
 
 NO_NODE: Final[NodeId] = 0

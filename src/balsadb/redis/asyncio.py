@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Any
 
 import redis.asyncio as plain
@@ -108,15 +107,8 @@ class AsyncFailOver(FailOver):
         return self._writer is not None
 
     async def _dial(self, address: Address, seconds: float) -> None:
-        task = asyncio.current_task()
-        assert task is not None
-        cancellations = task.cancelling()
-        try:
-            with self._dialing(address, seconds):
-                await super().connect()
-        finally:
-            if task.cancelling() > cancellations:  # redis-py uses `wait_for`, which may swallow one in 3.11
-                raise asyncio.CancelledError
+        with self._dialing(address, seconds):
+            await super().connect()
 
     async def _hang_up(self) -> None:
         self._shut_down()  # closing would first wait for the unsent bytes

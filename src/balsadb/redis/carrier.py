@@ -13,15 +13,13 @@ import ssl
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Coroutine, Sequence
-from typing import Any, Final, Protocol, Self, TypeVar
+from typing import Any, Final, Protocol, Self
 
 import redis
 
 from balsadb.client.core.call import Address
 from balsadb.client.failover.state import ConnectionState
 from balsadb.redis.interruptions import pass_on_interruption
-
-T = TypeVar("T")
 
 READ_BYTES: Final = 64 * 1024
 WRITE_SECONDS: Final = 0.05
@@ -89,7 +87,7 @@ class Carrier(ABC):
             self.unsent = self.unsent[self._endpoint._write(self.unsent, WRITE_SECONDS) :]
         except NOT_READY as error:
             pass_on_interruption(error)
-        except (OSError, redis.ConnectionError):
+        except OSError, redis.ConnectionError:
             self.unsent = _EMPTY
             with contextlib.suppress(OSError, redis.ConnectionError):
                 self._endpoint._shut_down()  # the next read reports the loss
@@ -110,7 +108,7 @@ class Carrier(ABC):
 
     @staticmethod
     @abstractmethod
-    def run(work: Coroutine[Any, Any, T]) -> T:
+    def run[T](work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine that uses such carriers, in a thread that has no event loop."""
 
 
@@ -152,7 +150,7 @@ class BlockingCarrier(Carrier):
         time.sleep(seconds)  # noqa: ASYNC251
 
     @staticmethod
-    def run(work: Coroutine[Any, Any, T]) -> T:
+    def run[T](work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine that never suspends."""
         try:
             work.send(None)
@@ -220,6 +218,6 @@ class AsyncCarrier(Carrier):
         await asyncio.sleep(seconds)
 
     @staticmethod
-    def run(work: Coroutine[Any, Any, T]) -> T:
+    def run[T](work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in a new event loop."""
         return asyncio.run(work)

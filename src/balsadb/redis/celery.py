@@ -27,7 +27,6 @@ from balsadb.redis.celery_deadline import punctual, with_deadline
 from balsadb.redis.celery_worker import Client, is_storing
 from balsadb.redis.connection import ConnectionPool, SSLConnection
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
-from balsadb.redis.finalizers import call_within
 from balsadb.redis.kombu import Channel
 from balsadb.redis.kombu_poller import CHECK_SECONDS
 from balsadb.redis.kombu_receipts import chord_part, microseconds
@@ -90,7 +89,8 @@ class Consumer(ResultConsumer):
             return  # redis-py may have closed the subscription, and can no longer connect
         if self._get_key_for_task(task_id) in self.subscribed_to:
             self._unread += 1
-        call_within(setting(budget, self._changes), partial(super().cancel_for, task_id))
+        with setting(budget, self._changes):
+            super().cancel_for(task_id)
 
     @contextlib.contextmanager
     def reconnect_on_error(self) -> Iterator[None]:
@@ -99,7 +99,7 @@ class Consumer(ResultConsumer):
             with super().reconnect_on_error():
                 try:
                     yield
-                except (NotApplied, OutcomeUnknown):
+                except NotApplied, OutcomeUnknown:
                     if budget.get() is not self._changes:
                         raise
                     self._is_stale = True

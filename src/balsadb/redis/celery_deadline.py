@@ -10,14 +10,12 @@ from contextvars import ContextVar
 from functools import cache, wraps
 from math import inf
 from time import monotonic
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from celery import exceptions
 
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
 from balsadb.redis.kombu_timeouts import Timed, budget, setting
-
-_T = TypeVar("_T")
 
 CALL_SECONDS_MIN: Final = 2.0
 """A stored result is found however short the timeout is, also during a failover."""
@@ -25,11 +23,11 @@ CALL_SECONDS_MIN: Final = 2.0
 _deadline: Final = ContextVar("deadline", default=inf)
 
 
-def with_deadline(wait: Callable[..., _T]) -> Callable[..., _T]:
+def with_deadline[T](wait: Callable[..., T]) -> Callable[..., T]:
     """Wrap a method of a result whose first parameter is `timeout`. Other backends see no change."""
 
     @wraps(wait)
-    def wrapped(self: Any, timeout: float | None = None, *args: Any, **named: Any) -> _T:
+    def wrapped(self: Any, timeout: float | None = None, *args: Any, **named: Any) -> T:
         own = inf if timeout is None else monotonic() + timeout
         with setting(_deadline, min(own, _deadline.get())):
             return wait(self, timeout, *args, **named)
@@ -44,7 +42,7 @@ class Punctual(Timed):
         left = _deadline.get() - monotonic() if budget.get() is None else inf
         return min(super()._seconds_per_call(), max(left, CALL_SECONDS_MIN))
 
-    def _do(self, work: Coroutine[Any, Any, _T]) -> _T:
+    def _do[T](self, work: Coroutine[Any, Any, T]) -> T:
         try:
             return super()._do(work)
         except (NotApplied, OutcomeUnknown) as error:

@@ -6,7 +6,7 @@ import contextlib
 import os
 import socket
 from collections.abc import Coroutine
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 from urllib.parse import parse_qs
 
 import redis
@@ -21,13 +21,10 @@ from balsadb.redis import rq_worker
 from balsadb.redis.adapter import FailOver, Packed
 from balsadb.redis.carrier import NOT_READY, READ_BYTES, BlockingCarrier, poll
 from balsadb.redis.failover import DIRECT_SECONDS
-from balsadb.redis.finalizers import call_within
 from balsadb.redis.interruptions import pass_on_interruption
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Pool
 from balsadb.redis.settings import split_query
-
-T = TypeVar("T")
 
 WRITE_BYTES_MAX: Final = 256 * 1024
 """A TLS socket reports no progress until a whole write has been sent."""
@@ -62,7 +59,7 @@ class Blocking(FailOver):
 
     _carrier = BlockingCarrier
 
-    def _do(self, work: Coroutine[Any, Any, T]) -> T:
+    def _do[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a step of a call. A signal handler may raise an exception at any line of it."""
         try:
             return run(work)
@@ -181,10 +178,12 @@ class Blocking(FailOver):
         return found
 
     async def _dial(self, address: Address, seconds: float) -> None:
-        call_within(self._dialing(address, seconds), super().connect)
+        with self._dialing(address, seconds):
+            super().connect()
 
     async def _hang_up(self) -> None:
-        call_within(self._bypassing(), self.disconnect)
+        with self._bypassing():
+            self.disconnect()
 
     def _shut_down(self) -> None:
         self._socket.shutdown(socket.SHUT_RDWR)

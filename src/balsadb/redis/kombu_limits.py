@@ -10,14 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from functools import wraps
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final
 
 import redis
 
 from balsadb.redis.connection import Blocking
-
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
 ALLOW_OOM: Final = "#!lua flags=allow-oom\n"
 _SCRIPT: Final = f"{ALLOW_OOM}return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))".encode()
@@ -31,11 +28,11 @@ def is_out_of_room(error: Exception) -> bool:
     return said.startswith("OOM ") or (said.startswith("EXECABORT ") and ": OOM " in said)
 
 
-def despite_limits(method: Callable[_P, _T]) -> Callable[_P, _T]:
+def despite_limits[**P, T](method: Callable[P, T]) -> Callable[P, T]:
     """Wrap a method of kombu, so that it runs again with its writes exempt if it fails with -OOM."""
 
     @wraps(method)
-    def wrapped(*args: _P.args, **named: _P.kwargs) -> _T:
+    def wrapped(*args: P.args, **named: P.kwargs) -> T:
         try:
             return method(*args, **named)
         except redis.ResponseError as error:

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from math import inf
 from queue import Empty
 from time import monotonic
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from kombu.transport.redis import MultiChannelPoller
 from kombu.utils.eventio import READ
@@ -25,7 +25,7 @@ from balsadb.redis.errors import NotApplied, OutcomeUnknown
 CHECK_SECONDS: Final = 0.1
 """How often a waiting worker lets its connections check for silence and send their retries."""
 
-Place: TypeAlias = tuple[Any, Any, str]
+type Place = tuple[Any, Any, str]
 """kombu's key for a polled connection: its channel, its client, and "BRPOP" or "LISTEN"."""
 
 _log: Final = logging.getLogger(__name__)

@@ -40,7 +40,7 @@ class Settler:
                 try:
                     self._attempt(call)
                     return
-                except (NotApplied, OutcomeUnknown):
+                except NotApplied, OutcomeUnknown:
                     if not (self._channel.may_wait and is_waiting()):
                         raise
                 sleep(RETRY_SECONDS)

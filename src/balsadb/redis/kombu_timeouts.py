@@ -15,13 +15,11 @@ from dataclasses import dataclass, field
 from itertools import count
 from math import inf
 from time import monotonic, sleep
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from balsadb.redis.connection import Blocking
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
 from balsadb.redis.failover import TIMEOUT
-
-_T = TypeVar("_T")
 
 FOREVER: Final = 1e9
 RETRY_SECONDS: Final = 1.0
@@ -57,7 +55,7 @@ waiting: Final[ContextVar[Waiting | None]] = ContextVar("waiting", default=None)
 
 
 @contextlib.contextmanager
-def setting(variable: ContextVar[_T], value: _T) -> Iterator[None]:
+def setting[T](variable: ContextVar[T], value: T) -> Iterator[None]:
     """Set a variable for the duration of a block."""
     token = variable.set(value)
     try:
@@ -123,7 +121,7 @@ class Timed(Blocking):
             self._begun = monotonic()
         return super()._send_directly(argv)
 
-    def _do(self, work: Coroutine[Any, Any, _T]) -> _T:
+    def _do[T](self, work: Coroutine[Any, Any, T]) -> T:
         if self._is_busy:
             return super()._do(work)
         seconds = self._seconds_per_call()
@@ -136,7 +134,7 @@ class Timed(Blocking):
         self._conversation.set_timeout(seconds)
         return super()._do(work)
 
-    def _do_within(self, shared: Budget, seconds: float, work: Coroutine[Any, Any, _T]) -> _T:
+    def _do_within[T](self, shared: Budget, seconds: float, work: Coroutine[Any, Any, T]) -> T:
         if self._servers in shared.timeouts:
             failed_at, reason = shared.timeouts[self._servers]
             if monotonic() < failed_at + RETRY_SECONDS and not self.is_awaited:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 from msgspec import Meta
 
@@ -56,7 +56,7 @@ class ApplyReport(Addressed, frozen=True, tag=17, kw_only=True):
     """True if the sender has answered no client lately (`replica/writes/pacer.py`). 0.5.0 never says so."""
 
 
-ChannelCount: TypeAlias = tuple[
+type ChannelCount = tuple[
     Annotated[int, Meta(ge=0, le=2)], Annotated[bytes, Meta(max_length=CHANNEL_BYTES_MAX)], Number
 ]
 """The kind of a subscription (channel, pattern or shard channel), its name, and its number of subscribers."""
@@ -88,5 +88,5 @@ class KeyUses(Addressed, frozen=True, tag=19):
     """Storage keys."""
 
 
-PeerMessage: TypeAlias = Message | ApplyReport | SubscriberReport | KeyUses
+type PeerMessage = Message | ApplyReport | SubscriberReport | KeyUses
 """All that one node sends to another."""

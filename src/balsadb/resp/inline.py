@@ -9,14 +9,12 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from balsadb.util.repetition import Repetition
-
 _BLANKS: Final = re.compile(rb"[ \t\n\v\f\r]*+")
 _NOT_SIMPLE: Final = re.compile(rb"[\"'\v\f]")
 """Characters that rule out `bytes.split`: quotes, and VT and FF, which don't end an argument in Redis."""
 _PLAIN: Final = re.compile(rb"[^ \t\n\r\"']++")
-_IN_DOUBLE_QUOTES: Final = Repetition(rb'[^"\\]+|\\.')
-_IN_SINGLE_QUOTES: Final = Repetition(rb"[^'\\]+|\\'?")
+_IN_DOUBLE_QUOTES: Final = re.compile(rb'(?:[^"\\]+|\\.)++', re.DOTALL)
+_IN_SINGLE_QUOTES: Final = re.compile(rb"(?:[^'\\]+|\\'?)++")
 _ESCAPE: Final = re.compile(rb"\\(?:x([0-9a-fA-F]{2})|(.))", re.DOTALL)
 _ESCAPED: Final = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
 _QUOTES: Final = (0x22, 0x27)
@@ -57,7 +55,8 @@ def _argument(line: bytes, position: int) -> tuple[bytes | None, int]:
     if position == len(line) or line[position] not in _QUOTES:
         return argument, position
     double = line[position] == _QUOTES[0]
-    end = (_IN_DOUBLE_QUOTES if double else _IN_SINGLE_QUOTES).end(line, position + 1)
+    quoted = (_IN_DOUBLE_QUOTES if double else _IN_SINGLE_QUOTES).match(line, position + 1)
+    end = quoted.end() if quoted else position + 1
     if end == len(line) or line[end] != line[position] or line[end + 1 : end + 2].strip():
         return None, position
     content = line[position + 1 : end]

@@ -17,7 +17,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Coroutine
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -43,8 +43,6 @@ REFUSED_LOOKS: Final = 5
 since the last initial member to connect is in that state for a moment."""
 ADVICE_LOOKS: Final = 10
 """After how many looks at a cluster without a leader the log says what to do. An election is shorter."""
-
-_T = TypeVar("_T")
 
 
 class Bootstrap:
@@ -197,7 +195,7 @@ class Bootstrap:
         event_log.say_always("data-set-aside", "warning", message=f"{reason}; starting empty{kept}")
 
 
-async def _unless(work: Coroutine[Any, Any, _T], interruption: Coroutine[Any, Any, object]) -> _T | None:
+async def _unless[T](work: Coroutine[Any, Any, T], interruption: Coroutine[Any, Any, object]) -> T | None:
     """Return the result of `work`, or cancel it and return None if `interruption` ends first."""
     working = asyncio.create_task(work)
     interrupting = asyncio.create_task(interruption)

@@ -147,7 +147,7 @@ class HomeWatch:
                 return self._learn(read_report(reply))
         except UsageError:
             pass  # the password was refused
-        except (OSError, BalsaError):
+        except OSError, BalsaError:
             return None
         self._refusing.add(server)
         asyncio.get_running_loop().call_later(REFUSED_SECONDS, self._refusing.discard, server)

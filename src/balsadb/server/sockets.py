@@ -113,7 +113,7 @@ def is_stalled(connection: Socket) -> bool:
     try:
         info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
         unacknowledged, silent_ms = _TCP_INFO.unpack(info)
-    except (AttributeError, OSError, struct.error):
+    except AttributeError, OSError, struct.error:
         return False
     return bool(unacknowledged and silent_ms >= _STALLED_MS)
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from balsadb.settings.serve import SETTINGS
 from balsadb.util.printable import printable
 
-Directive: TypeAlias = tuple[str, Sequence[str]]
+type Directive = tuple[str, Sequence[str]]
 """A flag of redis-server without its dashes, or a line of redis.conf: the name in lower case, and values."""
 
 

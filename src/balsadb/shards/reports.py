@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 import msgspec
 
 from balsadb.kv.protocol.reply import Reply
@@ -22,8 +20,6 @@ HOME_REPLACED_ADVICE = (
 )
 ABANDONED_REASON = "this node has the old data of a shard that was abandoned"
 ABANDONED_ADVICE = "Started with --shard, it sets that data aside and joins the shard again."
-
-_T = TypeVar("_T")
 
 
 class Standing(msgspec.Struct, frozen=True):
@@ -107,10 +103,10 @@ def read_traffic(reply: object) -> Traffic | None:
     return _read(reply, Traffic)
 
 
-def _read(reply: object, kind: type[_T]) -> _T | None:
+def _read[T](reply: object, kind: type[T]) -> T | None:
     try:
         return msgspec.json.decode(reply, type=kind) if isinstance(reply, bytes) else None
-    except (msgspec.MsgspecError, RecursionError, UnicodeDecodeError):
+    except msgspec.MsgspecError, RecursionError, UnicodeDecodeError:
         return None
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 import msgspec
 
@@ -15,7 +15,7 @@ from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import Request
 from balsadb.shards.reports import Report, Standing
 
-Rewrite: TypeAlias = Callable[[StateMetadata], StateMetadata | None]
+type Rewrite = Callable[[StateMetadata], StateMetadata | None]
 """Turns a parent's metadata into its child's; None if the state is not that at a fence."""
 
 

@@ -241,7 +241,7 @@ class Server:
             self.broken = str(error)
             self.end(power_loss=False)
             return
-        except (LocalFault, Interrupted):
+        except LocalFault, Interrupted:
             self.end(power_loss=self._rng.random() < 0.5)
             return
         disk.interrupt_after(None)

@@ -6,13 +6,12 @@ This module itself is never compiled: see `hatch_build.py`.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from mypy_extensions import mypyc_attr as mypyc_attr
 else:
-    Kind = TypeVar("Kind")
 
-    def mypyc_attr(**_: object) -> Callable[[Kind], Kind]:
+    def mypyc_attr[Kind](**_: object) -> Callable[[Kind], Kind]:
         """A no-op replacement for mypyc's decorator, so that `mypy_extensions` is not needed at runtime."""
         return lambda kind: kind

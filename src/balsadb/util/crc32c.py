@@ -8,15 +8,15 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 with warnings.catch_warnings():
     warnings.simplefilter("ignore", RuntimeWarning)  # about pure Python, which may not be used
     import google_crc32c
 
-_Data: TypeAlias = bytes | bytearray | memoryview
-_Value: TypeAlias = Callable[[_Data], int]
-_Extend: TypeAlias = Callable[[int, _Data], int]
+type _Data = bytes | bytearray | memoryview
+type _Value = Callable[[_Data], int]
+type _Extend = Callable[[int, _Data], int]
 
 
 def _choose() -> tuple[_Value, _Extend, bool]:

@@ -7,25 +7,23 @@ limits would diverge (rule S4), so this module enforces a fixed limit.
 
 from __future__ import annotations
 
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
 
 NESTING_MAX: Final = 32
 """Maximum nesting depth of arrays and maps. It is part of the format; BalsaDB writes only a few levels."""
 
-_T = TypeVar("_T")
 
-
-class Decoder(Generic[_T]):
+class Decoder[T]:
     """Decodes values of one type."""
 
     __slots__ = ("_decode",)
 
-    def __init__(self, type: type[_T]) -> None:
+    def __init__(self, type: type[T]) -> None:
         self._decode = msgspec.msgpack.Decoder(type).decode
 
-    def decode(self, data: bytes) -> _T:
+    def decode(self, data: bytes) -> T:
         """Decode `data`. Raises MsgspecError for any invalid input."""
         if nests_deeply(data):
             raise msgspec.DecodeError(f"more than {NESTING_MAX} arrays or maps inside one another")

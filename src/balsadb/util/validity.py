@@ -5,11 +5,11 @@ from __future__ import annotations
 import datetime
 import ssl
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from balsadb.util.printable import printable
 
-Certificate: TypeAlias = Mapping[str, Any]
+type Certificate = Mapping[str, Any]
 """A certificate as `ssl` decodes it; empty if there is none."""
 
 EXPIRED: Final = " expired on "

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import msgspec
 from msgspec import Meta
@@ -72,7 +72,7 @@ _GREETING_DECODERS: Final[dict[int, msgspec.msgpack.Decoder[Greeting]]] = {
 _TLS_RECORDS: Final = (b"\x16\x03", b"\x15\x03")
 """The first bytes of a TLS handshake and of a TLS alert, to recognize a peer that speaks TLS."""
 
-_Frame: TypeAlias = Greeting | tuple[PeerMessage, ...] | Transfer
+type _Frame = Greeting | tuple[PeerMessage, ...] | Transfer
 """The decoded content of a frame."""
 
 _encode_body: Final = msgspec.msgpack.Encoder().encode

@@ -10,7 +10,7 @@ node's hello can still be read, and refused for its version with a clear error m
 
 from __future__ import annotations
 
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 import msgspec
 from msgspec import Meta
@@ -34,13 +34,13 @@ SHARED_SECRET = 1
 REASON_CHARACTERS_MAX = 500
 """Maximum length of the reason in a `Refused`."""
 
-NodeNumber: TypeAlias = Annotated[int, Meta(ge=1, le=NUMBER_MAX)]
-Counter: TypeAlias = Annotated[int, Meta(ge=0, le=NUMBER_MAX)]
-Identity: TypeAlias = Annotated[bytes, Meta(max_length=64)]
-Digest: TypeAlias = Annotated[bytes, Meta(min_length=32, max_length=32)]
-MaybeDigest: TypeAlias = Annotated[bytes, Meta(max_length=32)]
-Address: TypeAlias = Annotated[str, Meta(max_length=512)]
-Reason: TypeAlias = Annotated[str, Meta(max_length=512)]
+type NodeNumber = Annotated[int, Meta(ge=1, le=NUMBER_MAX)]
+type Counter = Annotated[int, Meta(ge=0, le=NUMBER_MAX)]
+type Identity = Annotated[bytes, Meta(max_length=64)]
+type Digest = Annotated[bytes, Meta(min_length=32, max_length=32)]
+type MaybeDigest = Annotated[bytes, Meta(max_length=32)]
+type Address = Annotated[str, Meta(max_length=512)]
+type Reason = Annotated[str, Meta(max_length=512)]
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True):
@@ -144,4 +144,4 @@ class Refused(msgspec.Struct, frozen=True, array_like=True):
         return msgspec.structs.replace(self, reason=self.reason[:REASON_CHARACTERS_MAX])
 
 
-Greeting: TypeAlias = Hello | Welcome | Refused | Challenge | Proof
+type Greeting = Hello | Welcome | Refused | Challenge | Proof

@@ -14,7 +14,7 @@ what it has, and resumes from there when the same files are offered again.
 
 from __future__ import annotations
 
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 import msgspec
 from msgspec import Meta
@@ -26,7 +26,7 @@ FILES_MAX = 100_000
 CHUNK_BYTES_MAX = 256 * 1024
 """Maximum number of file bytes in one `Chunk`."""
 
-FileName: TypeAlias = Annotated[str, Meta(pattern=r"^[A-Za-z0-9_-][A-Za-z0-9._-]{0,99}\Z")]
+type FileName = Annotated[str, Meta(pattern=r"^[A-Za-z0-9_-][A-Za-z0-9._-]{0,99}\Z")]
 """A plain file name, never a path or a hidden file, because the receiver creates it in its directory."""
 
 
@@ -77,4 +77,4 @@ class Installed(msgspec.Struct, frozen=True, array_like=True, tag=4):
     """The receiver's applied index now; 0 if it could not install the snapshot."""
 
 
-Transfer: TypeAlias = Offer | Resume | Chunk | Installed
+Transfer = Offer | Resume | Chunk | Installed

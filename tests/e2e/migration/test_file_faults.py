@@ -165,7 +165,7 @@ def check(cluster, client, capsys, path):
     """Import a damaged file: all data comes, or nothing with an error, or some with a warning."""
     try:
         is_whole = import_path(cluster, path)
-    except (DataError, UsageError):
+    except DataError, UsageError:
         assert client.dbsize() == 0
         return
     said = capsys.readouterr().err

@@ -358,7 +358,7 @@ def parse(data: bytes) -> list[Any]:
 
 def same(mine: Any, theirs: Any) -> bool:
     if isinstance(mine, list) and isinstance(theirs, list):
-        return len(mine) == len(theirs) and all(map(same, mine, theirs))
+        return len(mine) == len(theirs) and all(map(same, mine, theirs, strict=True))
     if isinstance(mine, Exception) or isinstance(theirs, Exception):
         return type(mine) is type(theirs) and str(mine) == str(theirs)
     if mine == theirs:
@@ -366,7 +366,7 @@ def same(mine: Any, theirs: Any) -> bool:
     try:
         # Redis writes at most 17 digits behind the point.
         return math.isclose(float(mine), float(theirs), rel_tol=0, abs_tol=1e-17)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
 
 

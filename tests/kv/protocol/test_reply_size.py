@@ -58,7 +58,9 @@ SIZES: list[tuple[Reply, int, int, int]] = [
 
 
 def test_every_type_of_reply_has_a_row():
-    assert {type(reply) for reply, *_ in SIZES} == {get_origin(kind) or kind for kind in get_args(Reply)}
+    assert {type(reply) for reply, *_ in SIZES} == {
+        get_origin(kind) or kind for kind in get_args(Reply.__value__)
+    }
 
 
 @pytest.mark.parametrize(("reply", "values", "counted", "held"), SIZES, ids=lambda one: type(one).__name__)

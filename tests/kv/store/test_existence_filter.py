@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from mmap import PAGESIZE
 
 import pytest
 
@@ -194,10 +193,3 @@ def test_a_mark_that_two_others_happen_to_contain_is_discarded_all_the_same(monk
     presence.discard(before)
     assert hidden not in presence
     assert behind in presence
-
-
-def test_behind_the_last_bucket_there_is_memory():
-    """`mmap.find` looks at the byte behind its end before Python 3.11.4, and nodes died of that."""
-    presence = ExistenceFilter(PAGESIZE)
-    last = (presence._buckets - 1) * BUCKET_BYTES
-    assert last + BUCKET_BYTES == PAGESIZE < len(presence._table)

@@ -1,7 +1,5 @@
 """Commands that crash or hang every node, or make nodes diverge (rules S4, S5)."""
 
-import sys
-
 from fuzz.sizes.campaign import SHORT_SEEDS
 from mutants.catalogue.mutant import ANY_COMMAND, fuzzed, mutant
 
@@ -87,16 +85,3 @@ COMMANDS = (
         ("lua.execution:Program.run", "_get_recursion_limit() + FRAMES_MAX", "_get_recursion_limit()"),
     ),
 )
-if (3, 12) <= sys.version_info < (3, 12, 2):  # these bound recursion through C tightly
-    COMMANDS += (
-        fuzzed(
-            "a table is called through C",
-            "S4",
-            100,
-            (
-                "lua.runtime.support:function_of",
-                "return call_table",
-                "return type('Called', (), {'__call__': lambda _, *arguments: call_table(*arguments)})()",
-            ),
-        ),
-    )

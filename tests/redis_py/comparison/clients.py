@@ -146,7 +146,7 @@ def compare(seed: int) -> str:
         expected = observe(pool, servers)
     except Refused:
         pool = expected = None
-    except (TypeError, redis.DataError):
+    except TypeError, redis.DataError:
         return "invalid"
     with case.variables.applied():
         try:

@@ -46,7 +46,7 @@ def all_or_nothing(nothing: str, seconds: float) -> Iterator[Callable[[], None]]
                 "stopped after the work was done" if done.is_set() else f"stopped. {nothing}; run it again"
             )
             raise
-        except (UsageError, AuthenticationError, DataError, BrokenPipeError):
+        except UsageError, AuthenticationError, DataError, BrokenPipeError:
             raise  # don't add advice to run the command again: that would not fix these errors
         except (BalsaError, OSError) as error:
             if done.is_set():

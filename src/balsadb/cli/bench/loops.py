@@ -387,7 +387,7 @@ class Load:
         while not self._ending:
             try:
                 await client.connect()
-            except (NoServer, CommandError):
+            except NoServer, CommandError:
                 await asyncio.sleep(AGAIN_SECONDS)
             else:
                 self.pace.free(client, self._pipeline)

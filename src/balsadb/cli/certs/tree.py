@@ -134,5 +134,5 @@ def _read(directory: Path, prefix: str) -> Identity:
     certificate, key = (directory / FILES[f"{prefix}tls_{part}"] for part in ("cert", "key"))
     try:
         return Identity.read(certificate.read_bytes(), key.read_bytes())
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise UsageError(f"{certificate} and {key} are not as balsadb certs has written them") from None

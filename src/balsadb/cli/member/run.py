@@ -236,7 +236,7 @@ def _look(contact: Contact, seconds: float) -> tuple[Facts, list[Facts]]:
             members = [_member(row) for row in contact.ask(address, ["RAFT", "MEMBERS"], seconds)]
         except AuthenticationError:
             raise  # every server would refuse these credentials
-        except (ClientError, ProtocolError, TypeError):
+        except ClientError, ProtocolError, TypeError:
             continue
         if status.get("role") == b"leader":
             return status, members

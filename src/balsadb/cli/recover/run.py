@@ -236,7 +236,7 @@ def _try_log(report: Report) -> tuple[ShardMap, Users]:
     try:
         with committed_machine(report.group, report.meta, current, whole_log=True) as machine:
             return machine.state.shards.map, read_users(machine.read([b"ACL.LIST"]))
-    except (DataError, FileNotFoundError):
+    except DataError, FileNotFoundError:
         # Ignore a corrupt or missing file if the node is running: the node may have replaced its files while
         # they were being read.
         if report.process is None:

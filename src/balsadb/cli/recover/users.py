@@ -7,14 +7,14 @@ recovered home then sends its older users to all shards, and any other shard get
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import ClientError, ProtocolError
 from balsadb.kv.protocol.shard_map import HOME_KEY, ShardMap
 from balsadb.util.address import parse_address
 
-Users: TypeAlias = dict[str, list[bytes]]
+type Users = dict[str, list[bytes]]
 """The words of each user's line in ACL LIST, by name."""
 
 _ASKED_MAX: Final = 6
@@ -48,7 +48,7 @@ def find_undone(
             changes = list(
                 _undone(users, read_users(contact.ask(parse_address(server), ["ACL", "LIST"], seconds)))
             )
-        except (ClientError, ProtocolError):
+        except ClientError, ProtocolError:
             continue
         if changes and others[server].itself.catalog >= shards.itself.catalog:
             return [_heading(shards), *[f"  {change}" for change in changes]]

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from functools import reduce
-from typing import Any, TypeVar
+from typing import Any
 
 from balsadb.client.core.call import Address
 from balsadb.client.protocol.encoding import Word
@@ -17,9 +17,6 @@ from balsadb.shards.reports import ASK_FOR_REPORT, Report, read_report
 from balsadb.util.address import format_address, parse_address
 
 THREADS_MAX = 32
-
-_T = TypeVar("_T")
-_R = TypeVar("_R")
 
 
 @dataclass(frozen=True)
@@ -53,7 +50,7 @@ class Found:
         return {*self.shard.servers, *self.reports, *(one.client_address for one in self.map.newcomers)}
 
 
-def at_once(ask: Callable[[_T], _R], targets: Iterable[_T]) -> list[_R]:
+def at_once[T, R](ask: Callable[[T], R], targets: Iterable[T]) -> list[R]:
     """Call `ask` for all targets concurrently, so that their timeouts overlap."""
     with ThreadPoolExecutor(THREADS_MAX) as pool:
         return list(pool.map(ask, targets))

@@ -145,7 +145,7 @@ class Conversation:
                 try:
                     while True:
                         yield connection.receive()
-                except (NoServer, OutcomeUnknown):
+                except NoServer, OutcomeUnknown:
                     yield Status(b"%b is gone; what was sent since then is missing" % where.encode())
 
     def close(self) -> None:

@@ -4,17 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from balsadb.client.protocol.encoding import Word
 from balsadb.errors import UsageError
 
-Value: TypeAlias = Word | float
+type Value = Word | float
 """A field, member or element."""
-Values: TypeAlias = Word | Iterable[Word]
+type Values = Word | Iterable[Word]
 """One argument or an iterable of arguments."""
-
-T = TypeVar("T")
 
 
 def flag(reply: Any) -> bool:

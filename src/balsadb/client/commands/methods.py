@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, overload
 
 from balsadb.client.protocol.operations import Operation
 
@@ -23,12 +23,8 @@ if TYPE_CHECKING:
     from balsadb.client.batch import Batch
     from balsadb.client.blocking import BlockingClerk
 
-P = ParamSpec("P")
-T = TypeVar("T")
-AnyBatch = TypeVar("AnyBatch", bound="Batch[Any]")
 
-
-class Method(Generic[P, T]):
+class Method[**P, T]:
     """Decorator that turns a function returning an `Operation` into a method that runs the operation."""
 
     def __init__(self, make: Callable[Concatenate[Any, P], Operation[T]]) -> None:
@@ -41,11 +37,13 @@ class Method(Generic[P, T]):
         @overload
         def __get__(self, owner: BlockingClerk[Any], kind: Any = None) -> Callable[P, T]: ...
         @overload
-        def __get__(self, owner: AnyBatch, kind: Any = None) -> Callable[P, AnyBatch]: ...
+        def __get__[AnyBatch: Batch[Any]](
+            self, owner: AnyBatch, kind: Any = None
+        ) -> Callable[P, AnyBatch]: ...
         def __get__(self, owner: Any, kind: Any = None) -> Any: ...
 
 
-class Scan(Generic[P, T]):
+class Scan[**P, T]:
     """Decorator for a method that iterates over the results of a cursor-based command.
 
     The decorated function returns a callable that builds the operation for a given cursor. Each operation's

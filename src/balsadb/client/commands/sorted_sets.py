@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any, Generic, TypeAlias
+from typing import Any, Generic
 
 from balsadb.client.commands.conversions import (
     Value,
@@ -23,9 +23,9 @@ from balsadb.client.protocol.encoding import Word
 from balsadb.client.protocol.operations import Operation, as_it_is, ask
 from balsadb.errors import UsageError
 
-Cast: TypeAlias = Callable[[Any], Any]
+type Cast = Callable[[Any], Any]
 """A function that converts a score from its string form."""
-Keys: TypeAlias = Sequence[Word] | Mapping[Any, float]
+type Keys = Sequence[Word] | Mapping[Any, float]
 """Keys of sorted sets, or a mapping from key to weight."""
 
 

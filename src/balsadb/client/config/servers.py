@@ -7,7 +7,6 @@ import socket
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
 from urllib.parse import unquote
 
 from balsadb.errors import UsageError
@@ -18,8 +17,6 @@ SERVERS_VARIABLE = "BALSADB_SERVERS"
 SCHEMES = {"redis": 6379, "rediss": 6379, "balsadb": 7001, "balsadbs": 7001}
 """The URL schemes, each with its default port."""
 _BEFORE_A_URL = re.compile(r",\s*(?=\w+://)")
-
-Found = TypeVar("Found")
 
 
 class Turns:
@@ -32,7 +29,7 @@ class Turns:
     def __init__(self) -> None:
         self._attempts: Counter[tuple[str, int]] = Counter()
 
-    def order(self, server: tuple[str, int], found: Sequence[Found]) -> list[Found]:
+    def order[Found](self, server: tuple[str, int], found: Sequence[Found]) -> list[Found]:
         """Return the resolved addresses `found`, rotated for this attempt."""
         first = self._attempts[server] % max(1, len(found))
         self._attempts[server] += 1

@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from balsadb.errors import UsageError
 from balsadb.util.text_file import stamps
@@ -49,7 +49,7 @@ class Tls:
         return [path for path in (self.ca, self.cert, self.key) if path is not None]
 
 
-TlsSetting: TypeAlias = "Tls | SSLContext | bool | None"
+type TlsSetting = "Tls | SSLContext | bool | None"
 """The `tls` argument of a Clerk.
 
 A `Tls`, an `SSLContext`, True for the system's CAs, False for no TLS, or None to follow the environment.

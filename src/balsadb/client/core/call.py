@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from math import inf
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from balsadb.client.core.session import DEFAULT_TTL, RENEWALS, Session
 from balsadb.client.core.waiting import Waiting
 from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.errors import ClientError
 
-Address: TypeAlias = tuple[str, int]
+type Address = tuple[str, int]
 
 
 class Random(Protocol):
@@ -172,7 +172,7 @@ class Probe:
     address: Address
 
 
-Action: TypeAlias = Connect | Send | Close | Probe
+type Action = Connect | Send | Close | Probe
 
 SPEAKS_TLS: Final = "it speaks TLS; name its CA with tls=, --tls-ca or BALSADB_TLS_CA"
 """The reason given in error messages when a plaintext client meets a TLS server."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.client.core.call import Call
 from balsadb.client.failover.errors import Loading
@@ -22,7 +22,7 @@ LARGE_REPLY_BYTES: Final = 256 * 1024
 
 _READ: Final = Kind.READ
 
-Then: TypeAlias = Callable[["Pending"], list[bytes]]
+type Then = Callable[["Pending"], list[bytes]]
 
 
 class Pending:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.client.protocol.handshake import Handshake
 from balsadb.client.protocol.history import Pin
@@ -21,9 +21,9 @@ SUBSCRIBING: Final = {
 """The commands that change subscriptions, each with the kind that it changes and whether it adds."""
 
 
-Login: TypeAlias = tuple[bytes, ...]
+type Login = tuple[bytes, ...]
 """The arguments of an AUTH; empty for the user that a connection has at first."""
-Identity: TypeAlias = tuple[tuple[bytes, ...], tuple[bytes, ...], int]
+type Identity = tuple[tuple[bytes, ...], tuple[bytes, ...], int]
 """What clients must have in common to share a connection: the logins, state and database of its
 `Handshake`."""
 ANONYMOUS: Final[Identity] = (), (), 0

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from datetime import timedelta
 from math import ceil, inf
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from balsadb.client.protocol.administration import CHANGES, pin_for
 from balsadb.client.protocol.encoding import (
@@ -27,8 +27,6 @@ from balsadb.client.protocol.encoding import (
 )
 from balsadb.client.protocol.history import Pin
 from balsadb.errors import UsageError
-
-T = TypeVar("T")
 
 _EMPTY_WRITE = encode(b"SESSION", b"CLOSE", b"-")
 """A write that changes nothing. WAIT counts the replicas of its connection's writes, and a new connection has
@@ -79,7 +77,7 @@ def _find_wait(kind: Kind, words: list[object]) -> Wait | None:
     try:
         text = argv[place].decode()
         seconds = (float.fromhex(text) if "x" in text.lower() else float(text)) / per_second
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return Wait(kind, argv, place, per_second, seconds or inf) if 0 <= seconds < inf else None
 
@@ -94,7 +92,7 @@ def _after_block(argv: list[bytes]) -> int:
     return found
 
 
-class Operation(Generic[T]):
+class Operation[T]:
     """A command that is ready to be sent, with the parser for its reply."""
 
     __slots__ = ("command", "endurance", "patience", "read", "renews", "reply_optional", "wait")
@@ -229,7 +227,7 @@ def execute(*words: object) -> Operation[Any]:
     return operation
 
 
-def ask(read: Callable[[Any], T], name: bytes, *words: object) -> Operation[T]:
+def ask[T](read: Callable[[Any], T], name: bytes, *words: object) -> Operation[T]:
     """Build an operation for the methods in `commands/`.
 
     Arguments may be floats. `read` gets the reply after conversion by `to_python`.
@@ -239,7 +237,7 @@ def ask(read: Callable[[Any], T], name: bytes, *words: object) -> Operation[T]:
     return _operation(kind, argv, lambda reply: read(to_python(reply)))
 
 
-def _operation(kind: Kind, words: list[object], read: Callable[[Any], T]) -> Operation[T]:
+def _operation[T](kind: Kind, words: list[object], read: Callable[[Any], T]) -> Operation[T]:
     operation = Operation(command(kind, *words), read)
     if kind is not Kind.PLAIN:
         operation.wait = _find_wait(kind, words)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Generic, Protocol
 from weakref import ref
 
 from balsadb.client.front import Text
@@ -25,8 +25,6 @@ from balsadb.client.recipes.steps import (
     under_lease,
 )
 from balsadb.errors import ClientError, LeaseLost, NotApplied, OutcomeUnknown, UsageError
-
-T = TypeVar("T")
 
 _SETTLE: Final = (
     EXEMPT
@@ -203,7 +201,7 @@ class Job(Managed[AnyClerk], Generic[AnyClerk, Text]):
             if not self._blocks:
                 self._stop()
 
-    def _asking(self, read: Callable[[Any], T], action: str, duration_ms: int = 0) -> Operation[T]:
+    def _asking[T](self, read: Callable[[Any], T], action: str, duration_ms: int = 0) -> Operation[T]:
         keys = self._queue._keys
         asking = ask(read, b"EVAL", _SETTLE, len(keys), *keys, self.id, self.attempt, action, duration_ms)
         asking.renews = action in ("extend", "renew")

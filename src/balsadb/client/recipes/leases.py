@@ -159,7 +159,7 @@ class LeasedSlots(Managed[AnyClerk]):
                 seconds = min(left, wait_ms / 1000)
                 try:
                     given_back = (yield from message(self._keys[1], seconds, end, left + GRACE)) or ""
-                except (NotApplied, OutcomeUnknown):
+                except NotApplied, OutcomeUnknown:
                     if now() < end:
                         raise
                     return False

@@ -16,7 +16,7 @@ from contextlib import suppress
 from datetime import timedelta
 from functools import wraps
 from math import ceil, inf
-from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, TypeAlias, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Final, TypeVar, overload
 
 from balsadb.client.commands.conversions import Value
 from balsadb.client.protocol.encoding import Word, to_bytes
@@ -36,25 +36,21 @@ if TYPE_CHECKING:
     from balsadb.client.aio import Clerk
     from balsadb.client.blocking import BlockingClerk
 
-P = ParamSpec("P")
-T = TypeVar("T")
 AnyClerk = TypeVar("AnyClerk")
 """`Clerk` or `BlockingClerk`."""
-Async = TypeVar("Async", bound="Managed[Clerk[Any]]")
-Blocking = TypeVar("Blocking", bound="Managed[BlockingClerk[Any]]")
 
-Steps: TypeAlias = Generator[Operation[Any] | float, Any, T]
+type Steps[T] = Generator[Operation[Any] | float, Any, T]
 """A recipe's generator: it yields operations to run or seconds to sleep, and returns the result T."""
 
 
-class Recipe(Generic[AnyClerk]):
+class Recipe[AnyClerk]:
     """Base of the recipes (locks, queues, ...), which work with both `Clerk` and `BlockingClerk`."""
 
     def __init__(self, clerk: AnyClerk) -> None:
         self._clerk: Any = clerk
 
 
-class InSteps(Generic[P, T]):
+class InSteps[**P, T]:
     """Turns a generator of steps into a recipe's method, as `Method` does for a single command."""
 
     def __init__(self, steps: Callable[Concatenate[Any, P], Steps[T]]) -> None:
@@ -94,7 +90,7 @@ class Managed(Recipe[AnyClerk]):
         """Return the steps to run after the `with` block; `error` is the exception that ended it, if any."""
         raise NotImplementedError
 
-    def __enter__(self: Blocking) -> Blocking:
+    def __enter__[Blocking: Managed[BlockingClerk[Any]]](self: Blocking) -> Blocking:
         if self._clerk._is_async:
             raise UsageError("what an asyncio Clerk makes wants `async with`")
         self._clerk._follow(self._enter())
@@ -103,7 +99,7 @@ class Managed(Recipe[AnyClerk]):
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         self._clerk._follow(self._leave(error))
 
-    async def __aenter__(self: Async) -> Async:
+    async def __aenter__[Async: Managed[Clerk[Any]]](self: Async) -> Async:
         if not self._clerk._is_async:
             raise UsageError("what a BlockingClerk makes wants `with`")
         await self._clerk._follow(self._enter())
@@ -134,13 +130,13 @@ def run(script: str, keys: list[bytes], *arguments: Value) -> Operation[Any]:
     return ask(as_it_is, b"EVAL", script, len(keys), *keys, *arguments)
 
 
-def only(operation: Operation[T]) -> Steps[T]:
+def only[T](operation: Operation[T]) -> Steps[T]:
     """Return a generator that runs one operation and returns its result."""
     result: T = yield operation
     return result
 
 
-def interruptible(clerk: Any, steps: Steps[T], undo: Callable[[], Operation[Any]]) -> Steps[T]:
+def interruptible[T](clerk: Any, steps: Steps[T], undo: Callable[[], Operation[Any]]) -> Steps[T]:
     """Run `steps`, and `clean_up` with `undo` if the caller is cancelled or interrupted meanwhile.
 
     A `ClientError` does not trigger `undo`. Whatever `steps` acquired is released anyway when its lease
@@ -148,7 +144,7 @@ def interruptible(clerk: Any, steps: Steps[T], undo: Callable[[], Operation[Any]
     """
     try:
         return (yield from steps)
-    except (ClientError, GeneratorExit):
+    except ClientError, GeneratorExit:
         raise
     except BaseException:
         yield from clean_up(clerk, undo)
@@ -166,7 +162,7 @@ def clean_up(clerk: Any, undo: Callable[[], Operation[Any]]) -> Steps[None]:
     with suppress(ClientError):
         try:
             yield first
-        except (NotApplied, OutcomeUnknown):
+        except NotApplied, OutcomeUnknown:
             if not clerk._is_closed:
                 clerk._follow_aside(_unobserved(undo()))
 
@@ -176,13 +172,13 @@ def _unobserved(operation: Operation[Any]) -> Steps[None]:
         yield operation
 
 
-def enduring(operation: Operation[T], end: float) -> Operation[T]:
+def enduring[T](operation: Operation[T], end: float) -> Operation[T]:
     """Make a step of a wait outlast an outage until `end`, when the wait itself ends."""
     operation.endurance = end - now()
     return operation
 
 
-def under_lease(operation: Operation[T]) -> Steps[T]:
+def under_lease[T](operation: Operation[T]) -> Steps[T]:
     """Run a pinned operation. Raises `LeaseLost` if the history that has granted the lease is over."""
     try:
         return (yield from only(operation))

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from balsadb.client.protocol.operations import Operation
 from balsadb.client.recipes.steps import Steps
-
-T = TypeVar("T")
 
 
 class AsyncSteps:
@@ -19,7 +17,7 @@ class AsyncSteps:
 
     _run: Callable[[Operation[Any]], Coroutine[Any, Any, Any]]
 
-    async def _follow(self, steps: Steps[T]) -> T:
+    async def _follow[T](self, steps: Steps[T]) -> T:
         """Run a recipe's generator to its end, and return its result."""
         go_on: Callable[[Any], Operation[Any] | float] = steps.send
         result: Any = None

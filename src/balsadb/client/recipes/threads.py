@@ -5,12 +5,10 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from balsadb.client.protocol.operations import Operation
 from balsadb.client.recipes.steps import Steps
-
-T = TypeVar("T")
 
 
 class BlockingSteps:
@@ -20,7 +18,7 @@ class BlockingSteps:
 
     _run: Callable[[Operation[Any]], Any]
 
-    def _follow(self, steps: Steps[T], ended: threading.Event | None = None) -> T:
+    def _follow[T](self, steps: Steps[T], ended: threading.Event | None = None) -> T:
         """Run the operations and pauses that `steps` yields, until it returns or `ended` is set."""
         pause = time.sleep if ended is None else ended.wait
         go_on: Callable[[Any], Operation[Any] | float] = steps.send

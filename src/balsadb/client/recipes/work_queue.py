@@ -148,7 +148,7 @@ class WorkQueue(Recipe[AnyClerk], Generic[AnyClerk, Text]):
             waiting = message(self._keys[2], min(left, number / 1000), end, left + GRACE)
             try:
                 yield from interruptible(self._clerk, waiting, self._pass_on)
-            except (NotApplied, OutcomeUnknown):
+            except NotApplied, OutcomeUnknown:
                 if now() < end:
                     raise
                 return None

@@ -7,7 +7,7 @@ import re
 import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from balsadb.client.config.credentials import Credentials
 from balsadb.client.config.resolution import find_target
@@ -22,7 +22,6 @@ from balsadb.util.address import format_address, format_addresses, is_loopback
 if TYPE_CHECKING:
     from balsadb.client.blocking import BlockingClerk
 
-Kind = TypeVar("Kind", bound="BlockingClerk[bytes]")
 
 TLS_SECONDS: Final = 2.0
 """Timeout for probing whether a port uses TLS."""
@@ -90,7 +89,7 @@ class Contact:
         return NoServer(f"no server answers at {format_addresses(addresses)} ({'; '.join(reasons)}){hint}")
 
 
-def make_clerk(
+def make_clerk[Kind: "BlockingClerk[bytes]"](
     kind: type[Kind],
     contact: Contact,
     seconds: float,

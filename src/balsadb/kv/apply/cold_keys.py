@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.errors import LocalFault
 from balsadb.kv.apply.background import EXPIRING, PRUNING, STEP
@@ -48,7 +48,7 @@ from balsadb.kv.store.stubs import is_stub
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.hashes import is_stub_with_deadlines
 
-Needs: TypeAlias = dict[bytes, Need]
+type Needs = dict[bytes, Need]
 """For each storage key to prefetch, whether its value or only its header is needed; in the order of use."""
 
 EXAMINED_MAX: Final = 16_384
@@ -378,7 +378,7 @@ def _first_missing(space: Keyspace, argv: Sequence[bytes]) -> bytes | None:
         inner.change_state(scripts=space.state.scripts.for_trial())
     try:
         command.handler(inner, list(argv))
-    except (CommandFailed, _TooLong):
+    except CommandFailed, _TooLong:
         return None
     except _Missing as missing:
         return missing.name

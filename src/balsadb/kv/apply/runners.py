@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.apply import eviction, splitting
 from balsadb.kv.apply.background import INDEXING, MEASURING, STEP, run_step
@@ -45,7 +45,7 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.parts import ABANDON, PART
 from balsadb.kv.state.scattered_changes import FEW_ELEMENTS, change_elements
 
-_Runner: TypeAlias = tuple[Handler, int, int]
+type _Runner = tuple[Handler, int, int]
 """A handler with the minimum and maximum length of its argument vector."""
 
 _ONCE: Final = COMMANDS[b"ONCE"]

@@ -6,7 +6,7 @@ must be empty while it is unused, so that older releases compute the same.
 
 from __future__ import annotations
 
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -23,7 +23,7 @@ from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
 from balsadb.kv.store.metadata import StateMetadata
 
-Fields: TypeAlias = dict[str, Any]
+type Fields = dict[str, Any]
 """Fields of `StateMetadata`, by name."""
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any, TypeAlias
+from typing import Any
 
 from balsadb.kv.protocol.reply import MapReply, Pairs, Reply, SetReply, Streamed
 from balsadb.kv.store.database_view import RecordSpace
@@ -12,7 +12,7 @@ from balsadb.kv.store.pages import ITEM_BYTES
 from balsadb.kv.store.store_view import StoreView
 from balsadb.kv.types.btree import Show, Tree
 
-Wrap: TypeAlias = Callable[[list[Any]], list[Reply] | SetReply | MapReply | Pairs]
+type Wrap = Callable[[list[Any]], list[Reply] | SetReply | MapReply | Pairs]
 """A function that wraps a list of elements or pairs in a reply type: array, set, map or pairs."""
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer, take_score
 from balsadb.kv.commands.define import Family
@@ -32,7 +32,7 @@ def _add(one: float, other: float) -> float:
     return 0.0 if math.isnan(total) else total  # +inf plus -inf is NaN, which counts as 0
 
 
-_Aggregate: TypeAlias = Callable[[float, float], float]
+type _Aggregate = Callable[[float, float], float]
 _AGGREGATES: Final[dict[bytes, _Aggregate]] = {b"SUM": _add, b"MIN": min, b"MAX": max}
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.commands.needs import Prefetch
 from balsadb.kv.protocol.features import PLAIN
@@ -13,7 +13,7 @@ from balsadb.kv.protocol.key_specs import KeySpec
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.keyspace import Keyspace
 
-Handler: TypeAlias = Callable[[Keyspace, list[bytes]], Reply]
+type Handler = Callable[[Keyspace, list[bytes]], Reply]
 """A function that runs one command whose arity has been checked. It makes all its changes or none (rule S4).
 It fails by returning an error reply or raising `CommandFailed`, and raises nothing else."""
 MODULE_CATEGORIES: Final = b"json", b"search"

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from functools import lru_cache
-from typing import Any, Final, NamedTuple, NoReturn, TypeAlias
+from typing import Any, Final, NamedTuple, NoReturn
 
 import msgspec
 
@@ -42,7 +42,7 @@ class Condition(NamedTuple):
     operands: tuple[Any, ...]
 
 
-Selector: TypeAlias = str | int | slice | Wildcard | Condition
+type Selector = str | int | slice | Wildcard | Condition
 
 
 class Segment(NamedTuple):

@@ -75,7 +75,7 @@ class Codec:
             if len(text) > WINDOW_BYTES:
                 _validate(text)
             return self.decode(text)
-        except (msgspec.MsgspecError, ValueError):
+        except msgspec.MsgspecError, ValueError:
             raise CommandFailed(_HAS_BOM if text.startswith(_BOMS) else INVALID) from None
 
     def check_depth(self, text: bytes) -> None:

@@ -6,7 +6,7 @@ Nodes and clients have their own tables of key specifications, which they pass i
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
 from balsadb.kv.protocol.key_specs import KeySpec, key_places
@@ -36,7 +36,7 @@ CURSOR_SLOT_SHIFT: Final = 37
 """A SCAN cursor from `SLOT_CURSOR` to twice that has a slot in its bits from this one on."""
 _CURSOR_DIGITS: Final = 16
 
-SpecsOf: TypeAlias = Callable[[bytes], Sequence[KeySpec]]
+type SpecsOf = Callable[[bytes], Sequence[KeySpec]]
 """Returns the key specifications of a command, given its name in upper case."""
 
 

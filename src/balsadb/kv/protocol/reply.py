@@ -8,7 +8,7 @@ themselves; this module defines the other types.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -145,7 +145,7 @@ class Streamed(msgspec.Struct):
     """The piece that is being sent."""
 
 
-Reply: TypeAlias = (
+type Reply = (
     bytes
     | int
     | float

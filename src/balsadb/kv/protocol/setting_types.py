@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 _LONG_MAX: Final = 2**63 - 1
 _NUMBER_DIGITS_MAX: Final = 20
@@ -68,7 +68,7 @@ class Choice:
         raise BadSettingError(b"argument(s) must be one of the following: " + b", ".join(self.words))
 
 
-Setting: TypeAlias = Number | Choice
+type Setting = Number | Choice
 
 
 def default_of(setting: Setting) -> bytes:

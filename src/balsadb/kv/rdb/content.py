@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.types.streams import Entry
 
@@ -99,4 +99,4 @@ class JsonText:
         self.text = text
 
 
-Content: TypeAlias = bytes | Elements | Scores | Fields | Entries | JsonText
+type Content = bytes | Elements | Scores | Fields | Entries | JsonText

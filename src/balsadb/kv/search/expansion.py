@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator
 from itertools import pairwise, takewhile
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.index import Index
@@ -34,9 +34,9 @@ _FIRST_LETTERS: Final = re.compile(rb"[\0-\x7f]*")
 _REWRITTEN_BYTES: Final = 2
 """So much of an English stem's end may differ from its words, as in "die" and "dying"."""
 _RANGE_BYTES: Final = 160
-_Kind: TypeAlias = Callable[[int], bytes]
+type _Kind = Callable[[int], bytes]
 """Gives the prefix of a field's terms."""
-_Test: TypeAlias = Callable[[bytes], bool]
+type _Test = Callable[[bytes], bool]
 """Tells whether a query's word stands for a term."""
 
 

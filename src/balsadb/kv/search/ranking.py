@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from operator import itemgetter
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from balsadb.kv.search.terms import Row
 from balsadb.kv.store.work_meter import WorkMeter
@@ -12,7 +12,7 @@ from balsadb.kv.types.long_lists import derive, move, release, sort
 
 _RUN_ITEMS: Final = 320
 
-Scored: TypeAlias = tuple[Row, float]
+type Scored = tuple[Row, float]
 
 
 class Order(NamedTuple):

@@ -11,7 +11,6 @@ from balsadb.kv.protocol.features import Features
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.text import unescaped
 from balsadb.kv.store.work_meter import WorkMeter
-from balsadb.util.repetition import Repetition
 
 QUERY_BYTES_MAX: Final = 1024 * 1024
 """The limit on a query or expression, with each use of a parameter."""
@@ -21,8 +20,8 @@ _INNERMOST_LEVELS: Final = 16
 
 QUOTED: Final = re.compile(rb""""[^"\\]*(?:\\.[^"\\]*)*"|'[^'\\]*(?:\\.[^'\\]*)*'""", re.DOTALL)
 PARAMETER: Final = re.compile(rb"\$\w+")
-_NAME: Final = Repetition(rb"[\w\x80-\xff]+|\\.")
-_DOTTED_NAME: Final = Repetition(rb"[\w\x80-\xff.]+|\\.")
+_NAME: Final = re.compile(rb"(?:[\w\x80-\xff]+|\\.)++", re.DOTALL)
+_DOTTED_NAME: Final = re.compile(rb"(?:[\w\x80-\xff.]+|\\.)++", re.DOTALL)
 _SPACE: Final = re.compile(rb"\s*")
 
 
@@ -65,15 +64,13 @@ class Scanner:
         self._skip_space()
         return pattern.match(self._text, self._at) is not None
 
-    def peek(self, pattern: re.Pattern[bytes] | Repetition) -> bytes:
+    def peek(self, pattern: re.Pattern[bytes]) -> bytes:
         """Return what matches a pattern, which may be nothing."""
         self._skip_space()
-        if isinstance(pattern, Repetition):
-            return self._text[self._at : pattern.end(self._text, self._at)]
         found = pattern.match(self._text, self._at)
         return b"" if found is None else found[0]
 
-    def match(self, pattern: re.Pattern[bytes] | Repetition) -> bytes:
+    def match(self, pattern: re.Pattern[bytes]) -> bytes:
         """Like `peek`, and take it."""
         found = self.peek(pattern)
         self._at += len(found)
@@ -111,7 +108,7 @@ class Scanner:
             raise search_error(b"ERR No such parameter `%b`", word[1:])
         return self._count(value)
 
-    def value(self, pattern: re.Pattern[bytes] | Repetition) -> bytes:
+    def value(self, pattern: re.Pattern[bytes]) -> bytes:
         """Take a parameter and return its value, or else take what must match a pattern."""
         return self.parameter(word) if (word := self.match(PARAMETER)) else self.match(pattern) or self.fail()
 

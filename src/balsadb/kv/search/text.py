@@ -8,9 +8,7 @@ from functools import cache
 from typing import Final
 from unicodedata import ucd_3_2_0
 
-from balsadb.util.repetition import Repetition
-
-WORD: Final = Repetition(rb"[\w\x80-\xff]+|\\[^\0]")
+WORD: Final = re.compile(rb"(?:[\w\x80-\xff]+|\\[^\0])++")
 """ASCII punctuation, white space and control characters end a word, unless a backslash escapes them."""
 WORD_BYTES_MAX: Final = 64 * 1024
 """Only this much of a word counts, in documents and in queries."""
@@ -51,6 +49,4 @@ def normal_word(word: bytes) -> bytes:
 
 def words_of(text: bytes) -> Iterator[bytes]:
     """Yield the words of a text as they are indexed, with its stop words."""
-    if b"\\" in text:
-        return map(normal_word, WORD.find_all(text))
-    return (normal_word(found[0]) for found in _PLAIN_WORD.finditer(text))
+    return (normal_word(found[0]) for found in (WORD if b"\\" in text else _PLAIN_WORD).finditer(text))

@@ -57,7 +57,7 @@ class VectorFormat(msgspec.Struct, frozen=True, array_like=True):
                 singles = struct.unpack(f"<{len(numbers)}I", struct.pack(f"<{len(numbers)}f", *numbers))
                 numbers = [(bits + 0x7FFF + (bits >> 16 & 1)) >> 16 for bits in singles]
             return struct.pack(f"<{len(numbers)}{CODES[self.type]}", *numbers)
-        except (struct.error, OverflowError):
+        except struct.error, OverflowError:
             return None
 
 

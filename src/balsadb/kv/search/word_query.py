@@ -41,7 +41,6 @@ from balsadb.kv.search.text_conditions import (
 from balsadb.kv.search.value_query import NO_EMPTY
 from balsadb.kv.search.words.tokenizers import ASCII, decoded, paired_characters
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.util.repetition import Repetition
 
 SUFFIX: Final = re.compile(rb"\*(?=[\w\x80-\xff\\$])")
 OPTIONAL_WORDS_MAX: Final = 3
@@ -51,8 +50,12 @@ _ATTRIBUTES: Final = re.compile(rb"[\s)]*=>\s*\{")
 _FUZZY: Final = re.compile(rb"%%{1,%d}" % DISTANCE_MAX)
 _MEANINGLESS: Final = rb"[\s,.!#&+/<>?^`\x00-\x1f\x7f]+|=(?!>)|AND(?=\s+[-@(~])"
 """Clients write AND, which Redis skips as a stop word."""
-_ASCII_PUNCTUATION: Final = Repetition(_MEANINGLESS + rb"|(?<=[\w\x80-\xff])['-](?=[\w\x80-\xff])|(?<=\w)'")
-_UNICODE_PUNCTUATION: Final = Repetition(_MEANINGLESS + rb"|(?<=[\w\x80-\xff])(?:'|-(?=[\w\x80-\xff]))")
+_ASCII_PUNCTUATION: Final = re.compile(
+    rb"(?:%b|(?<=[\w\x80-\xff])['-](?=[\w\x80-\xff])|(?<=\w)')++" % _MEANINGLESS
+)
+_UNICODE_PUNCTUATION: Final = re.compile(
+    rb"(?:%b|(?<=[\w\x80-\xff])(?:'|-(?=[\w\x80-\xff])))++" % _MEANINGLESS
+)
 _PROSE_ESCAPE: Final = re.compile(rb"""\\[ !"'(),:;?]|(?<=[^ ])\\[-.]""")
 """Escaped punctuation of sentences. That of `c\\+\\+`, `\\.net` and `\\-1` is part of their meaning."""
 _INNER_ESCAPES: Final = re.compile(rb"(?<=[\w\x80-\xff])(?:\\[-.:/@?=&#%+~]){1,3}(?=[\w\x80-\xff])")
@@ -60,7 +63,7 @@ _INNER_ESCAPES: Final = re.compile(rb"(?<=[\w\x80-\xff])(?:\\[-.:/@?=&#%+~]){1,3
 _BEFORE_PUNCTUATION: Final = re.compile(rb"(?=[^\w\x80-\xff])")
 _GROUPING_QUOTE: Final = re.compile(rb"(?<=:)'(?!')")
 """redis-om for Node.js writes `@f:'some words'`, since Redis ignores single quotes in dialect 1."""
-_BETWEEN_SPACES: Final = Repetition(rb"[^\s\\]+|\\[^\0]")
+_BETWEEN_SPACES: Final = re.compile(rb"(?:[^\s\\]+|\\[^\0])++")
 _WORD_OBJECT_BYTES: Final = 64
 
 
@@ -115,9 +118,9 @@ class WordParser:
         if marks or is_prefix:
             return self._partial(text, bool(marks), is_prefix) or NOTHING
         units = self._units(self._words(text))
-        if is_parameter and (len(units) != 1 or WORD.end(text) < len(text)):
+        if is_parameter and (len(units) != 1 or not WORD.fullmatch(text)):
             phrase = self._quoted(text)
-            if self._is_ascii or not text or WORD.end(text) < len(text):
+            if self._is_ascii or not WORD.fullmatch(text):
                 return phrase
             return self._either(phrase, self._with_stems(text, self._undivided(text) or Word([])))
         if (found := self._unmarked(text, units)) is not None:
@@ -199,7 +202,7 @@ class WordParser:
     def _grouped(self, text: bytes) -> Condition | None:
         """Return the intersection of some words, of whose marks only `*` counts."""
         parts = []
-        for marked in _BETWEEN_SPACES.find_all(text):
+        for marked in (found[0] for found in _BETWEEN_SPACES.finditer(text)):
             self._scanner.meter.add(1)
             word = marked.strip(b"*")
             if word and word != marked:
@@ -223,9 +226,9 @@ class WordParser:
 
     def _written(self, text: bytes) -> Iterator[bytes]:
         """Yield the undivided words of a text as they are written."""
-        for word in WORD.find_all(text):
+        for found in WORD.finditer(text):
             self._scanner.meter.add(2)
-            yield word
+            yield found[0]
 
     def _without_escapes(self, text: bytes) -> list[bytes]:
         """Return the words that a person may have typed before a library escaped the punctuation."""

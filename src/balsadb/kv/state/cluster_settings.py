@@ -104,7 +104,7 @@ def are_valid(changed: tuple[tuple[bytes, bytes], ...]) -> bool:
     try:
         parsed = {name: CLUSTER_SETTINGS[name].parse(value) for name, value in values.items()}
         return changed == DEFAULT_SETTINGS.updated(parsed).with_derived(derived).changed
-    except (KeyError, BadSettingError):
+    except KeyError, BadSettingError:
         return False
 
 

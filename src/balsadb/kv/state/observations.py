@@ -6,7 +6,7 @@ A transaction collects its own side effects, which take effect only if it commit
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from balsadb.kv.protocol.batch import ONCE, RUN_AS
 from balsadb.kv.protocol.reply import Publication
@@ -16,7 +16,7 @@ from balsadb.kv.state.faults import Fault
 UNOWNED: Final = -1
 """Used in place of a command's position for a change that active expiry made."""
 
-Changes: TypeAlias = dict[bytes, tuple[int, int]]
+type Changes = dict[bytes, tuple[int, int]]
 """Maps a storage key to the positions, within one log entry, of the first and last command that changed
 it."""
 GONE: Final = -2

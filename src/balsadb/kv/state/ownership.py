@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.protocol.errors import FENCED
 from balsadb.kv.protocol.hash_slots import key_slot
@@ -10,7 +10,7 @@ from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.shard_map import HOME_KEY, Shard, ShardMap, encode_map
 from balsadb.kv.store.databases import DATABASES
 
-Crossings: TypeAlias = dict[tuple[bytes, int, int], int]
+type Crossings = dict[tuple[bytes, int, int], int]
 """For a command's name and two databases, the log time at which it last used both."""
 
 

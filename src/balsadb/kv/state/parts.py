@@ -127,7 +127,7 @@ class Parts:
         parts = self._by_origin.get(origin, [])
         try:
             return _join(parts, meter) if len(parts) == count else None
-        except (msgspec.MsgspecError, IndexError):
+        except msgspec.MsgspecError, IndexError:
             return None
 
     def count(self, origin: int) -> int:

@@ -7,7 +7,7 @@ there are is known only afterwards, so such a command runs like a transaction, w
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from balsadb.kv.protocol.errors import OVER_BUDGET, CommandFailed, command_too_large
 from balsadb.kv.state.keyspace import Keyspace
@@ -19,10 +19,8 @@ FEW_ELEMENTS: Final = 16_384
 _PAGE_BYTES: Final = 16 * 1024
 """More than a page of short elements takes."""
 
-_T = TypeVar("_T")
 
-
-def change_elements(space: Keyspace, key: bytes, count: int, change: Callable[[Keyspace], _T]) -> _T:
+def change_elements[T](space: Keyspace, key: bytes, count: int, change: Callable[[Keyspace], T]) -> T:
     """Call `change`, which changes up to `count` elements of a key. Raises CommandFailed."""
     if count <= FEW_ELEMENTS or space.in_transaction or not space.features.bounded_memory:
         return change(space)
@@ -32,7 +30,7 @@ def change_elements(space: Keyspace, key: bytes, count: int, change: Callable[[K
     return change_or_discard(space, change)
 
 
-def change_or_discard(space: Keyspace, change: Callable[[Keyspace], _T]) -> _T:
+def change_or_discard[T](space: Keyspace, change: Callable[[Keyspace], T]) -> T:
     """Call `change` in a transaction of its own. Raises CommandFailed if it changes too much."""
     inner = space.begin()
     try:

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 VECTOR_BYTES_MAX: Final = 1024 * 1024 * 1024
 """The default of `--vector-cache-bytes`."""
-
-_T = TypeVar("_T")
 
 
 class SearchFiles(Protocol):
@@ -144,7 +142,7 @@ class SearchCache:
         else:
             self.cursors[number] = cursor
 
-    def run_repeatably(self, reader: object, read: Callable[[], _T]) -> _T:
+    def run_repeatably[T](self, reader: object, read: Callable[[], T]) -> T:
         """Run a read of a keyspace. If it is aborted, undo its changes of cursors, so it can run again."""
         if reader in self._changes:
             return read()

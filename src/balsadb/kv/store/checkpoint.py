@@ -16,7 +16,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from balsadb.kv.protocol.features import ALL_INLINE
 from balsadb.kv.store.cell import Cell
@@ -42,8 +42,6 @@ STEP_BYTES: Final = 2 * 1024 * 1024
 """Bytes of large values that one step adds to the write batch."""
 SLICE_SESSION_BYTES: Final = 16 * 1024
 """Bytes of sessions encoded per step. The limit is in bytes because a session may hold many replies."""
-
-_T = TypeVar("_T")
 
 
 class Encodable(Protocol):
@@ -347,7 +345,7 @@ def _put_in_steps(batch: Batch, name: bytes, cell: Cell) -> Iterator[None]:
     yield
 
 
-def _in_order(changes: dict[bytes, _T]) -> Iterator[tuple[list[bytes], dict[bytes, _T]]]:
+def _in_order[T](changes: dict[bytes, T]) -> Iterator[tuple[list[bytes], dict[bytes, T]]]:
     """Yield storage keys in sorted order, at most `SLICE_KEYS` at a time, with a dict of their values.
 
     The keys are first partitioned at sampled boundaries, in steps that yield an empty list. Then each
@@ -363,7 +361,7 @@ def _in_order(changes: dict[bytes, _T]) -> Iterator[tuple[list[bytes], dict[byte
     bounds.sort()
     # The partitions are dicts, not lists: the garbage collector would visit every key in a list, but skips a
     # dict of bytes and compiled cells.
-    parts: list[dict[bytes, _T]] = [{} for _ in range(len(bounds) + 1)]
+    parts: list[dict[bytes, T]] = [{} for _ in range(len(bounds) + 1)]
     left = SLICE_KEYS
     for name, value in changes.items():
         parts[bisect_right(bounds, name)][name] = value

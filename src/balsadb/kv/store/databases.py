@@ -2,25 +2,24 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 from balsadb.kv.protocol.limits import DATABASES as DATABASES
 from balsadb.kv.store.key_encoding import Range, names_of
 from balsadb.kv.store.pages import SEARCH_INDEX, SETTLED_INDEX, TYPE_NAMES, UNFINISHED_INDEX
 from balsadb.kv.store.usage import PlainUsage
 
-Plain: TypeAlias = tuple[tuple[int, int, int], ...]
+type Plain = tuple[tuple[int, int, int], ...]
 """The stored form of `Databases`: (generation, key count, page count) of each database."""
-Kinds: TypeAlias = tuple[tuple[int, ...], ...]
+type Kinds = tuple[tuple[int, ...], ...]
 """For each database, its number of collections of each type; an empty tuple if it has no collections."""
 
-Stale: TypeAlias = tuple[bytes, Any] | None
+type Stale = tuple[bytes, Any] | None
 """A linked list, newest first, so that a transaction shares it without a copy."""
 
 _SEARCH_INDEX: Final = SEARCH_INDEX  # a module-level alias: mypyc looks up an imported name on every use
 _KINDS_MIN: Final = 6
 """A row of `Kinds` grows beyond this only with a type that older releases don't have."""
-_T = TypeVar("_T")
 
 
 def keys_among(records: int, databases: Plain) -> int:
@@ -28,13 +27,13 @@ def keys_among(records: int, databases: Plain) -> int:
     return max(0, records - sum(pages for _, _, pages in databases))
 
 
-def _with(row: list[_T], database: int, value: _T) -> list[_T]:
+def _with[T](row: list[T], database: int, value: T) -> list[T]:
     changed = row.copy()
     changed[database] = value
     return changed
 
 
-def _swapped(row: list[_T], one: int, other: int) -> list[_T]:
+def _swapped[T](row: list[T], one: int, other: int) -> list[T]:
     return _with(_with(row, one, row[other]), other, row[one])
 
 

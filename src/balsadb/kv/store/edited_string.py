@@ -8,7 +8,7 @@ Whether a string has been joined differs between nodes, so no reply, charge or c
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.store.pages import Page
 from balsadb.util.compiled import mypyc_attr
@@ -57,7 +57,7 @@ class EditedString(Page):
         return self.part(0, self.size)
 
 
-String: TypeAlias = bytes | EditedString
+type String = bytes | EditedString
 
 
 def part_of(value: String, first: int, behind: int) -> bytes:

@@ -91,10 +91,8 @@ class ExistenceFilter:
         self._width = HEADER_BUCKET_BYTES if has_headers else BUCKET_BYTES
         self._stride = self._width * (1 + _HEADER_FACTOR) if has_headers else self._width
         self._buckets = max(1, self._bytes_max // self._stride)
-        # mmap, not a bytearray, so that the OS allocates only the pages that are written. The extra byte is
-        # needed because before Python 3.11.4 `find` reads one byte past the end (gh-105235), which can cause
-        # a segmentation fault.
-        self._table = mmap(-1, self._buckets * self._stride + 1)
+        # mmap, not a bytearray, so that the OS allocates only the pages that are written.
+        self._table = mmap(-1, self._buckets * self._stride)
         self._search: Callable[[bytes, int, int], int] = self._table.find
         self._is_empty = True
 

@@ -17,7 +17,7 @@ Database 0 starts with generation 0, whose keys have no prefix, as in the releas
 from __future__ import annotations
 
 import struct
-from typing import Final, TypeAlias
+from typing import Final
 
 FIRST_OTHER: Final = b"\xff"
 """Storage keys from this one on are escaped or prefixed. A smaller one equals the key that clients see."""
@@ -36,7 +36,7 @@ _PATCH: Final = b"+"
 _PAGE_NAME_BYTES: Final = _PAGE_NAME.size
 _KIND_AT: Final = len(NAMED) + _GENERATION.size
 
-Range: TypeAlias = tuple[bytes, bytes]
+type Range = tuple[bytes, bytes]
 """A half-open range of storage keys: [first, end)."""
 ALL_NAMES: Final[Range] = b"", NAMED + b"\xff" * (_GENERATION.size + 1)
 

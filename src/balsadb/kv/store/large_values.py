@@ -10,7 +10,6 @@ record that an older release wrote stays whole until it changes.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeAlias
 
 from balsadb.errors import LocalFault
 from balsadb.kv.store.pages import decode_page
@@ -25,7 +24,7 @@ from balsadb.kv.store.records import (
 )
 from balsadb.kv.store.stubs import CollectionStub, StringStub, is_stub, stub_of
 
-FindBoth: TypeAlias = Callable[[Sequence[bytes]], list[bytes | None]]
+type FindBoth = Callable[[Sequence[bytes]], list[bytes | None]]
 """Reads atomically the encoded records of some storage keys, followed by their separate values."""
 
 

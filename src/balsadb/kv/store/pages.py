@@ -12,7 +12,7 @@ previous checkpoint, or only their edits (`kv.store.patches`).
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -134,7 +134,7 @@ class Sealed(Page):
         return self
 
 
-Value: TypeAlias = bytes | Page
+type Value = bytes | Page
 """A record's value: a string or a page."""
 
 
@@ -333,7 +333,7 @@ def make_branch(numbers: list[int], firsts: list[bytes], counts: list[int]) -> B
     return Branch(numbers, firsts, counts, PAGE_BYTES + ITEM_BYTES * len(numbers) + sum(map(len, firsts)))
 
 
-Node: TypeAlias = Leaf | Branch
+type Node = Leaf | Branch
 
 
 @mypyc_attr(acyclic=True)

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import struct
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.errors import LocalFault
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.pages import Page, Value, decode_page
 from balsadb.kv.store.stubs import MARK, decode_stub
 
-Record: TypeAlias = tuple[Value, int, int] | tuple[Value, int, int, int]
+type Record = tuple[Value, int, int] | tuple[Value, int, int, int]
 """A key's value, its revision and its expiry time. Read the fields with `VALUE`, `INDEX`, `POSITION` and
 `deadline_of`.
 
@@ -27,7 +27,7 @@ POSITION: Final = 2
 _DEADLINE_MS: Final = 3
 """Optional field of a record: the expiry time in log time."""
 
-StringRecord: TypeAlias = tuple[bytes, int, int] | tuple[bytes, int, int, int]
+type StringRecord = tuple[bytes, int, int] | tuple[bytes, int, int, int]
 """The record of a string."""
 
 RECORDS_VERSION: Final = NEWEST

@@ -6,7 +6,7 @@ memory limit. Keys that exist when counting begins are added by a scan (`kv.appl
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.store.pages import UNKNOWN, Collection, Value
 
@@ -15,7 +15,7 @@ RECORD_BYTES: Final = 64
 ASSUMED_PAGE_BYTES: Final = 4_096
 """The size assumed for each page of a collection that does not track its size."""
 
-PlainUsage: TypeAlias = tuple[tuple[int, ...], tuple[int, ...], bytes | None]
+type PlainUsage = tuple[tuple[int, ...], tuple[int, ...], bytes | None]
 """The stored form of the counts: `Databases.sizes`, `Databases.volatile` and `Databases.unmeasured`."""
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -17,8 +17,7 @@ DISK_UNITS: Final = 8
 UNIT_BYTES: Final = 4_096
 """Copying this many bytes counts as one unit of work."""
 
-_T = TypeVar("_T")
-Work: TypeAlias = Callable[["WorkMeter"], _T]
+type Work[T] = Callable[["WorkMeter"], T]
 """A computation that counts its work on the meter that it is given."""
 
 
@@ -56,14 +55,14 @@ class WorkMeter:
         self.reserved += size
         self.add(size // UNIT_BYTES)
 
-    def offload(self, units: int, work: Work[_T]) -> _T:
+    def offload[T](self, units: int, work: Work[T]) -> T:
         """Return the result of about `units` of work, which a worker thread may do (rule R8).
 
         The work must not read the state.
         """
         if self.on_offload is None:
             return work(self)
-        result: _T = self.on_offload(units, work)
+        result: T = self.on_offload(units, work)
         return result
 
     def end_interval_after(self, units: i64) -> None:

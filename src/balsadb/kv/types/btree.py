@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX, RecordSpace
 from balsadb.kv.store.key_encoding import page_name
@@ -93,7 +93,7 @@ _Path = list[tuple[bytes, int]]
 """A path from the root: each branch's storage key, and the index of the child that was taken."""
 
 
-Show: TypeAlias = Callable[[list[bytes], list[Any]], list[Any]]
+type Show = Callable[[list[bytes], list[Any]], list[Any]]
 """A function that converts the keys and values of adjacent items to the elements of a result. It may return
 one of its two input lists without copying it."""
 

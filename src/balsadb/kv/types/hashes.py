@@ -10,7 +10,7 @@ deletes the expired fields with `take_due`.
 from __future__ import annotations
 
 import struct
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.pages import HASH, Collection, Value, empty_leaf
@@ -22,7 +22,7 @@ DEADLINES: Final = 1
 """`FIELDS` and `DEADLINES` are the indexes in `Collection.roots` of the field tree and expiry time tree."""
 _DEADLINE: Final = struct.Struct(">Q")
 
-StoredValue: TypeAlias = bytes | list[Any]
+type StoredValue = bytes | list[Any]
 """A field's value in the tree and on disk: plain bytes, or `[value, expiry time]` if the field has a TTL."""
 _VALUE: Final = 0
 _EXPIRES_MS: Final = 1

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from balsadb.kv.store.work_meter import WorkMeter
 
@@ -25,7 +25,7 @@ _WINDOW_ITEMS: Final = _RUN_ITEMS // _MERGED_RUNS
 """The most items that one step of a merge takes from each run."""
 _MERGED_SHORT_RUNS: Final = 10
 
-SortKey: TypeAlias = Callable[[Any], Any] | None
+type SortKey = Callable[[Any], Any] | None
 
 
 def convert(meter: WorkMeter, items: list[Any], function: Callable[[list[Any]], list[Any]]) -> list[Any]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from itertools import pairwise
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from balsadb.lua.compiler.expressions import Expression, variables_of
 from balsadb.lua.compiler.pacer import Pacer
@@ -12,7 +12,7 @@ from balsadb.lua.runtime.failure import LuaSyntaxError, Site
 from balsadb.lua.runtime.limits import LEGACY_LINES_MAX, LINES_MAX
 from balsadb.lua.runtime.values import FALSE, TRUE, FrozenTable, Function, Value
 
-Line: TypeAlias = tuple[int, str, Site]
+type Line = tuple[int, str, Site]
 """A generated line: its indentation level, its text, and the Lua code that it came from."""
 _PART_LINES: Final = 1_000
 

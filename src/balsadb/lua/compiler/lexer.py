@@ -9,7 +9,6 @@ from balsadb.lua.compiler.pacer import Pacer
 from balsadb.lua.runtime.failure import LuaSyntaxError
 from balsadb.lua.runtime.numbers import parse_number
 from balsadb.lua.runtime.values import Value
-from balsadb.util.repetition import Repetition
 
 KEYWORDS: Final = frozenset(
     b"and break do else elseif end false for function if in local nil not or repeat return then true until"
@@ -54,7 +53,9 @@ _ESCAPE: Final = re.compile(rb"\\([0-9]{1,3}|\r\n|\n\r|.)", re.DOTALL)
 _ESCAPES: Final = dict(
     zip(b"abfnrtv\r", (b"\a", b"\b", b"\f", b"\n", b"\r", b"\t", b"\v", b"\n"), strict=True)
 )
-_IN_QUOTES: Final = {quote: Repetition(rb"[^%b\\\r\n]+|\\(?:\r\n|\n\r|.)" % quote) for quote in (b'"', b"'")}
+_IN_QUOTES: Final = {
+    quote: re.compile(rb"(?:[^%b\\\r\n]+|\\(?:\r\n|\n\r|.))++" % quote, re.DOTALL) for quote in (b'"', b"'")
+}
 
 
 class _InvalidToken(Exception):
@@ -130,16 +131,22 @@ def _literal(match: re.Match[bytes], kind: str, text: bytes, line: int) -> Token
     raise _InvalidToken(b"invalid long string delimiter", text)
 
 
+def _end_of_text(source: bytes, start: int) -> int:
+    """Return where the text after an opening quote ends."""
+    found = _IN_QUOTES[source[start : start + 1]].match(source, start + 1)
+    return found.end() if found else start + 1
+
+
 def _quoted(source: bytes, start: int) -> tuple[str, bytes]:
     """Return the kind and text of the token at an opening quote. An unfinished string is just the quote."""
     quote = source[start : start + 1]
-    end = _IN_QUOTES[quote].end(source, start + 1)
+    end = _end_of_text(source, start)
     return ("string", source[start : end + 1]) if source.startswith(quote, end) else ("unfinished", quote)
 
 
 def _unfinished(source: bytes, start: int) -> _InvalidToken:
     """Return the error for a string without a closing quote on its line."""
-    end = _IN_QUOTES[source[start : start + 1]].end(source, start + 1)
+    end = _end_of_text(source, start)
     at_end = source[end:] in (b"", b"\\")
     return _InvalidToken(b"unfinished string", END if at_end else _ESCAPE.sub(_unescaped, source[start:end]))
 

@@ -284,8 +284,4 @@ def _parameters(code: CodeType) -> tuple[str, ...]:
 
 def _variables(frame: FrameType) -> dict[str, Value]:
     """Return the variables of a frame that have a value."""
-    view = frame.f_locals
-    variables = dict(view)
-    if type(view) is dict:
-        view.clear()  # before Python 3.13 it is a copy that the frame keeps, and it would hold garbage
-    return variables
+    return dict(frame.f_locals)

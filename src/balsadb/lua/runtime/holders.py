@@ -9,11 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from types import CodeType
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 START: Final = "start_bytes"
 """The variable in which a function marked with `building` has noted `Run.allocated`."""
-_Function = TypeVar("_Function", bound=Callable[..., object])
 
 
 class Holder(NamedTuple):
@@ -28,10 +27,12 @@ class Holder(NamedTuple):
 HOLDERS: Final[dict[CodeType, Holder]] = {}
 
 
-def holding(*own: str, shared: tuple[str, ...] = ()) -> Callable[[_Function], _Function]:
+def holding[Function: Callable[..., object]](
+    *own: str, shared: tuple[str, ...] = ()
+) -> Callable[[Function], Function]:
     """Count a function's parameters and the named variables. The function is not wrapped."""
 
-    def mark(function: _Function) -> _Function:
+    def mark(function: Function) -> Function:
         code = function.__code__
         if missing := {*own, *shared} - {*code.co_varnames, *code.co_cellvars}:
             raise NameError(f"{code.co_name} has no variable {min(missing)}")
@@ -41,6 +42,6 @@ def holding(*own: str, shared: tuple[str, ...] = ()) -> Callable[[_Function], _F
     return mark
 
 
-def building(function: _Function) -> _Function:
+def building[Function: Callable[..., object]](function: Function) -> Function:
     """Count all that a function has allocated since it set `START`. It must not call Lua code."""
     return holding(START)(function)

@@ -12,11 +12,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from types import FunctionType, NoneType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-Value: TypeAlias = Any
+type Value = Any
 """Any Lua value."""
-Function: TypeAlias = Callable[..., Value]
+type Function = Callable[..., Value]
 
 
 class Boolean:

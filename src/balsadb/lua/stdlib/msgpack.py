@@ -74,7 +74,7 @@ def _pack(run: Run, value: Value, parts: TextBuilder, level: int) -> None:
 def _pack_table(run: Run, table: Table, parts: TextBuilder, level: int) -> None:
     run.spend(len(table))
     keys = present_keys(run, table)
-    if all(map(eq, keys, indexes(run, len(keys)))):
+    if all(map(eq, keys, indexes(run, len(keys)), strict=False)):
         size = border(table)
         parts.add(_head(size, 0x90, 15, (0xDC, 0xDD)))
         for number in range(1, size + 1):

@@ -4,18 +4,13 @@ from __future__ import annotations
 
 import gzip
 import io
-import sys
 import zlib
-from typing import IO, Final, TypeAlias
+from compression import zstd
+from typing import IO, Final
 
 from balsadb.errors import UsageError
 
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
-
-Stream: TypeAlias = IO[bytes] | io.BufferedIOBase
+type Stream = IO[bytes] | io.BufferedIOBase
 
 ERRORS: Final = EOFError, zlib.error, gzip.BadGzipFile, zstd.ZstdError, RuntimeError
 """What reading a corrupt or truncated stream raises. The last is that of lz4."""

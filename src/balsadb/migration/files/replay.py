@@ -94,7 +94,7 @@ class Replay:
                 self._run(argv)
         except CommandFailed as refused:
             self._fail(argv, f"{_name(argv)} in the file can't be run: {_text(refused)}")
-        except (IndexError, ValueError):
+        except IndexError, ValueError:
             self._fail(argv, f"{_name(argv)} in the file has arguments that BalsaDB does not know")
         self._scratch.step()
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from itertools import count
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.functions import library_records
@@ -27,7 +27,7 @@ from balsadb.storage.state.rocksdb import StateStore
 ROUNDS_MAX: Final = 3
 """How often the snapshots of several shards are taken, in search of two rounds without a write between."""
 
-Fetch: TypeAlias = Callable[[str], AbstractContextManager[State]]
+type Fetch = Callable[[str], AbstractContextManager[State]]
 """Receives the state of all shards into an empty directory."""
 
 

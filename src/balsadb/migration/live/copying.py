@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
 from operator import itemgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from balsadb.errors import CommandError, UsageError
 from balsadb.kv.protocol.errors import CommandFailed
@@ -48,7 +48,7 @@ _NO_KEY: Final = -2
 _STREAM_TYPES: Final = 15, 19, 21, 26, 27, KEY_METADATA
 """The type bytes with which a stream's `DUMP` payload can start."""
 
-_Dumped: TypeAlias = tuple[bytes | None, int]
+type _Dumped = tuple[bytes | None, int]
 """A key's `DUMP` payload, which is None if it does not exist, and its expiry time."""
 
 
@@ -125,7 +125,7 @@ class Copier:
         """Return the keys that are equal strings on both sides. That is much cheaper than with `DUMP`."""
         try:
             values = self._target.clerk(self._into).execute("MGET", *keys)
-        except (CommandError, UsageError):  # one command can't name keys of several shards
+        except CommandError, UsageError:  # one command can't name keys of several shards
             values = self._target.run(self._into, [(b"GET", key) for key in keys])
         ours = {key: value for key, value in zip(keys, values, strict=True) if isinstance(value, bytes)}
         theirs = self._source.ask_each(self._database, list(ours), lambda key: (b"GET", key))
@@ -251,7 +251,7 @@ def _may_have_groups(payload: bytes) -> bool:
         return False
     try:
         content = load(unseal(payload))
-    except (BadPayloadError, CommandFailed):
+    except BadPayloadError, CommandFailed:
         return True
     return isinstance(content, Entries) and bool(content.groups)
 
@@ -262,7 +262,7 @@ def is_same(payload: bytes, own: bytes) -> bool:
         return True
     try:
         return _is_equal(load(unseal(payload)), load(unseal(own)))
-    except (BadPayloadError, CommandFailed):
+    except BadPayloadError, CommandFailed:
         return False
 
 
@@ -273,7 +273,7 @@ def _differs_at(horizon: Callable[[], int], there: _Dumped, here: _Dumped, has_s
             None if payload is None else left_at(horizon(), load(unseal(payload)), expiry)
             for payload, expiry in (there, here)
         )
-    except (BadPayloadError, CommandFailed):
+    except BadPayloadError, CommandFailed:
         return True
     if theirs is None or ours is None:
         return theirs is not ours

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from balsadb.errors import CommandError, UsageError
 from balsadb.migration.failures import Failures
@@ -39,7 +39,7 @@ IN_FLIGHT_MAX: Final = 4 * THREADS
 PASSED_GROUPS: Final = 256
 """Number of key batches after which a scan pauses to copy the keys that clients have changed."""
 
-_Work: TypeAlias = Callable[[Copier, list[bytes]], Outcome]
+type _Work = Callable[[Copier, list[bytes]], Outcome]
 
 
 class Mark(NamedTuple):
@@ -136,7 +136,7 @@ class Importer:
         now = self.mark()
         if now.announced > before.announced:
             return Motion.WRITTEN
-        motion = max(map(Position.motion_since, now.positions, before.positions))
+        motion = max(map(Position.motion_since, now.positions, before.positions, strict=True))
         # A server counts the changes to all its databases together.
         return motion if self._selection.only is None else min(motion, Motion.UNKNOWN)
 

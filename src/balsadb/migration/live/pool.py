@@ -10,12 +10,9 @@ from collections.abc import Callable
 from functools import partial
 from queue import SimpleQueue
 from threading import Thread
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class Pool(Generic[T]):
+class Pool[T]:
     """Runs tasks in a fixed number of threads."""
 
     def __init__(self, size: int) -> None:

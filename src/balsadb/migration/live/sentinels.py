@@ -103,5 +103,5 @@ def _is_same(one: Address, other: Address) -> bool:
 def _resolve(host: str) -> set[object]:
     try:
         return {host, *(found[4][0] for found in socket.getaddrinfo(host, None))}
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return {host}

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from balsadb.client.config.tls import from_environment
 from balsadb.client.core.call import Address
@@ -22,7 +22,7 @@ from balsadb.migration.stream_groups import Ask
 _TLS_SECONDS: Final = 10.0
 """Timeout for probing whether a port uses TLS."""
 
-_Slots: TypeAlias = list[tuple[int, int, bytes]]
+type _Slots = list[tuple[int, int, bytes]]
 """Sorted hash slot ranges: (first slot, last slot, master id)."""
 
 

@@ -97,7 +97,7 @@ class QuickReads:
                 return DECLINED
             reply = machine.read(command)
             size = len(reply) if type(reply) is bytes else reply_bytes(reply, _abort)
-        except (ReadIsLong, LocalFault):
+        except ReadIsLong, LocalFault:
             machine.abort_read()
             return DECLINED
         finally:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
-
 import msgspec
 
 from balsadb.kv.state.faults import Fault
@@ -57,4 +55,4 @@ class Repaired(msgspec.Struct, frozen=True):
     index: Index
 
 
-Incident: TypeAlias = Fault | Skipped | Unresolved | Suspect | Diverged | Disputed | Repairing | Repaired
+type Incident = Fault | Skipped | Unresolved | Suspect | Diverged | Disputed | Repairing | Repaired

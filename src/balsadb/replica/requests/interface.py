@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.replica.requests.request import Request
 
-Answers: TypeAlias = list[tuple[Request, Reply]]
+type Answers = list[tuple[Request, Reply]]
 """Requests to answer. An error goes to all of a request's remaining commands."""
 
 

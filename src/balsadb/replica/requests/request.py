@@ -11,11 +11,11 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import Any, TypeAlias
+from typing import Any
 
 from balsadb.kv.protocol.reply import Reply
 
-Command: TypeAlias = list[bytes]
+type Command = list[bytes]
 """An argument vector; the first element names the command."""
 
 

@@ -7,7 +7,6 @@ client is `default` until it logs in as another user.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeAlias
 
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.protocol.reply import ErrorReply
@@ -17,7 +16,7 @@ from balsadb.server.auth.default_user import Passwords
 from balsadb.server.auth.passwords import ANY, DEFAULT
 from balsadb.server.peers.admission import Admission
 
-Identity: TypeAlias = tuple[bytes, int]
+type Identity = tuple[bytes, int]
 """A user's name and the log index at which that user was created. The index is 0 for `default`."""
 
 

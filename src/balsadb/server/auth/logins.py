@@ -26,7 +26,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.server.auth.accounts import Accounts, Identity
@@ -34,9 +34,6 @@ from balsadb.server.auth.passwords import ANY, DEFAULT, WRONG_PASSWORD, matching
 from balsadb.server.auth.user_changes import Loggable, has_secrets, make_loggable
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.telemetry.event_log import event_log
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 CHECKS_MAX: Final = 2
 """Limit on concurrent password checks. Each takes a thread and 16 MiB of memory for scrypt."""
@@ -80,7 +77,7 @@ _NO_CLUSTER: Final = ErrorReply(
     b"TRYAGAIN this cluster has only just begun and has no id yet; nothing was done", by_node=True
 )
 
-Done: TypeAlias = Callable[[ErrorReply | None], None]
+type Done = Callable[[ErrorReply | None], None]
 """Called with None if the password was correct, else with the error reply."""
 
 
@@ -317,7 +314,7 @@ class Logins:
             self._reporting.stop()
 
 
-def _remember(table: dict[K, V], key: K, value: V, entries_max: int) -> None:
+def _remember[K, V](table: dict[K, V], key: K, value: V, entries_max: int) -> None:
     """Add an entry as the newest, and evict the oldest beyond the limit."""
     table.pop(key, None)
     table[key] = value

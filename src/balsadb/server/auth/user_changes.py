@@ -9,7 +9,7 @@ derived from the user's name (`passwords.salt_of`), so on any node the rules tha
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT, SECRET, Draft, Users, is_hash, is_user_name, is_void
 from balsadb.kv.protocol.errors import BAD_USER_NAME, DEFAULT_USER, PASSWORD_AS_NAME, bad_modifier
@@ -21,7 +21,7 @@ from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.passwords import hash_digest, hash_password, salt_of
 from balsadb.util.password_file import PASSWORD_BYTES_MAX
 
-Loggable: TypeAlias = list[bytes] | Status | ErrorReply
+type Loggable = list[bytes] | Status | ErrorReply
 """The command for the log, or the reply if nothing is to be logged."""
 HASHED_MAX: Final = 2 * USER_PASSWORDS_MAX
 """Limit on the passwords in one ACL SETUSER: twice the limit per user, so that one command can replace all of

@@ -89,7 +89,7 @@ class Backups:
             else NodeLogin(password, tls.files, tls.is_optional)
         )
 
-    async def stream(self, shard: str = "") -> AsyncGenerator[bytes, None]:
+    async def stream(self, shard: str = "") -> AsyncGenerator[bytes]:
         """Yield an `Offer` frame, then the chunks of all files of the snapshot. `shard` is the key wanted.
 
         Raises Unavailable. If no backup can be taken now, that happens before the first frame.
@@ -101,7 +101,7 @@ class Backups:
             async for chunk in paced_chunks(copy, 0, 0, asyncio.get_running_loop()):
                 yield encode_transfer(chunk)
 
-    async def file(self) -> AsyncGenerator[bytes, None]:
+    async def file(self) -> AsyncGenerator[bytes]:
         """Yield the bytes of a backup file for `balsadb restore`. Raises Unavailable like `stream`."""
         replica = self._driver.replica
         cluster = replica.configuration.cluster_id.hex()[:8]
@@ -117,7 +117,7 @@ class Backups:
                 await asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True)
 
     @asynccontextmanager
-    async def copy(self) -> AsyncGenerator[Outgoing, None]:
+    async def copy(self) -> AsyncGenerator[Outgoing]:
         """Take a snapshot that includes every acknowledged write, and delete it when the context exits.
 
         Raises Unavailable.

@@ -82,7 +82,7 @@ def _credentials(header: str) -> tuple[bytes, bytes] | None:
         case "basic":
             try:
                 user, colon, password = base64.b64decode(value.strip(), validate=True).partition(b":")
-            except (binascii.Error, ValueError):
+            except binascii.Error, ValueError:
                 return None
             return (user or DEFAULT, password) if colon else None
     return None

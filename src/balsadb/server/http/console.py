@@ -21,7 +21,7 @@ import ipaddress
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 from urllib.parse import urlsplit
 
 import msgspec
@@ -68,7 +68,6 @@ _MEMBER_CHANGES: Final = (
 )
 
 _HEADERS: Final = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
-_T = TypeVar("_T")
 
 
 class _Login(msgspec.Struct, forbid_unknown_fields=True):
@@ -272,9 +271,9 @@ class Console:
             self._command_line.run(who, _ends(request), line, lambda: request.transport is None)
         )
 
-    async def _read_commands(
-        self, request: web.Request, kind: type[_T]
-    ) -> tuple[Identity, _T] | web.Response:
+    async def _read_commands[T](
+        self, request: web.Request, kind: type[T]
+    ) -> tuple[Identity, T] | web.Response:
         """Return the user and the body of a request that runs commands, or an error response."""
         if self.find_user(request) is None:
             return refuse(NO_CREDENTIALS, {})  # check the login before parsing the body, which may be large
@@ -302,7 +301,7 @@ class Console:
         refusals = map(_refuse_change, commands if self._reads_only else ())
         return next((refusal for refusal in refusals if refusal is not None), None)
 
-    async def _read(self, request: web.Request, kind: type[_T], size_max: int) -> _T | web.Response:
+    async def _read[T](self, request: web.Request, kind: type[T], size_max: int) -> T | web.Response:
         """Return the decoded JSON body of a same-origin request, or an error response."""
         if OWN_HEADER not in request.headers or request.content_type != "application/json":
             return web.Response(text=f"send JSON, with a header {OWN_HEADER}", status=403)

@@ -19,7 +19,7 @@ import errno
 import os
 import time
 from collections.abc import AsyncGenerator, Callable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 from aiohttp import web
@@ -58,7 +58,7 @@ second for each of this many bytes that it has sent."""
 BACKLOG: Final = 64
 """The listen backlog of the HTTP port."""
 
-Readiness: TypeAlias = Callable[[], str | None]
+type Readiness = Callable[[], str | None]
 """Returns None if the node can serve, otherwise the reason why it can't."""
 
 _READY: Final[web.AppKey[Readiness]] = web.AppKey("ready")
@@ -278,7 +278,7 @@ async def _download(request: web.Request) -> web.StreamResponse:
 
 async def _send(
     request: web.Request,
-    stream: AsyncGenerator[bytes, None],
+    stream: AsyncGenerator[bytes],
     refuse: Callable[[], ErrorReply | None],
     headers: Mapping[str, str],
 ) -> web.StreamResponse:
@@ -305,7 +305,7 @@ async def _send(
                     event_log.say("reader-closed", "warning", remote=request.remote, message=why)
                     raise Unavailable(why)
             await response.write_eof()
-        except (Unavailable, OSError, TimeoutError):
+        except Unavailable, OSError, TimeoutError:
             # A partial snapshot is useless; aborting lets the client see that the response is truncated.
             if request.transport is not None:
                 request.transport.abort()

@@ -402,7 +402,7 @@ class Peers:
                 pause = (
                     REFUSED_SECONDS if isinstance(error, Untrusted) else min(pause * 2, REDIAL_SECONDS_MAX)
                 )
-            except (OSError, TimeoutError):
+            except OSError, TimeoutError:
                 # Connection errors are expected while the peer is down, so they are not logged.
                 reason = last_reason
                 pause = min(pause * 2, REDIAL_SECONDS_MAX)

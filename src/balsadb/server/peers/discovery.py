@@ -264,7 +264,7 @@ class Discovery:
             )
         except (SSLError, UsageError) as error:
             self.tell(f"{server}: {joining.why(error)}")
-        except (OSError, ProtocolError, KeyError):
+        except OSError, ProtocolError, KeyError:
             pass  # normal while nodes start
         return None
 

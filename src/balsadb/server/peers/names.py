@@ -17,7 +17,6 @@ import socket
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
-from typing import TypeVar
 
 from balsadb.errors import UsageError
 from balsadb.server.telemetry.event_log import event_log
@@ -35,13 +34,12 @@ START_SECONDS_MAX = 60.0
 """How long startup waits for a configured name to resolve; DNS records of new pods may appear late."""
 START_PAUSE_SECONDS = 0.5
 
-Connected = TypeVar("Connected")
 
 _under_way: dict[str, Future[list[str]]] = {}
 _lock = threading.Lock()
 
 
-async def connect(
+async def connect[Connected](
     host: str, port: int, seconds: float, attempt: Callable[[str, int], Awaitable[Connected]]
 ) -> Connected:
     """Try `attempt` on each address of `host`, and return the first successful result.

@@ -23,7 +23,7 @@ import ssl
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from itertools import chain
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -46,8 +46,6 @@ from balsadb.wire.handshake import (
     Welcome,
 )
 from balsadb.wire.proof import NONCE_BYTES, SECRET_BYTES_MIN, answer_proof, caller_proof, equal
-
-T = TypeVar("T")
 
 SECRETS_MAX: Final = 8
 """Maximum number of secrets in the file. Rotation needs two."""
@@ -165,7 +163,7 @@ class PeerTrust:
         """Tell whether a peer may do without TLS."""
         return self.certificates is None or self.certificates.is_optional or self._on_turned_on is not None
 
-    async def dial(self, connect: Callable[[Mapping[str, Any]], Awaitable[T]]) -> T:
+    async def dial[T](self, connect: Callable[[Mapping[str, Any]], Awaitable[T]]) -> T:
         """Call `connect` with the TLS keyword arguments for `create_connection`, if the peer needs any."""
         return await dial(connect, self._calling(), or_plaintext=self.takes_plaintext())
 

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TypeAlias
 
 from balsadb.server.clients.commands.listening import is_local_channel, is_relayed
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.clients.services.subscriptions import Kind
 
-Subscription: TypeAlias = tuple[Kind, bytes]
+type Subscription = tuple[Kind, bytes]
 
 
 class Audience:

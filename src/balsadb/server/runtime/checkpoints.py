@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from time import perf_counter
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from balsadb.errors import BalsaError
 from balsadb.kv.store.cached_store import CachedStore
@@ -44,8 +44,6 @@ Clients then wait a little in each turn, instead of stalling when the queue is f
 """
 SLICES_MAX: Final = 64
 """Limit on the slices of checkpoint work in one call of `_step`."""
-
-_T = TypeVar("_T")
 
 
 class CheckpointWriter:
@@ -209,12 +207,12 @@ class CheckpointWriter:
             else:
                 self._work(self._write, partial(self._written, checkpoint))
 
-    def _work(self, work: Callable[[], _T], done: Callable[[_T], None]) -> None:
+    def _work[T](self, work: Callable[[], T], done: Callable[[T], None]) -> None:
         """Run `work` in a worker thread, and pass its result to `done` on the event loop."""
         self._working = self._loop.run_in_executor(None, work)
         self._working.add_done_callback(partial(self._worked, done))
 
-    def _worked(self, done: Callable[[_T], None], future: asyncio.Future[_T]) -> None:
+    def _worked[T](self, done: Callable[[T], None], future: asyncio.Future[T]) -> None:
         if self._replica.is_busy and not self._stopped:
             self._postponed = done, future
             self._next = self._loop.call_later(PATIENCE_SECONDS, self._step)

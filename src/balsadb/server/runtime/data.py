@@ -8,7 +8,6 @@ import os
 import random
 import secrets
 from collections.abc import Awaitable
-from typing import TypeVar
 
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.apply.machine import StateMachine
@@ -37,8 +36,6 @@ from balsadb.wire.transfer import Offer
 
 FILL_REST_SECONDS = 0.01
 """Pause between two steps of preallocating the next WAL segment."""
-
-_T = TypeVar("_T")
 
 
 class NodeData:
@@ -84,7 +81,7 @@ class NodeData:
         self.search_files = SearchDirectory(self.directory.search_path)
         stack.callback(self.search_files.close)
 
-    async def await_or_close(self, step: Awaitable[_T]) -> _T:
+    async def await_or_close[T](self, step: Awaitable[T]) -> T:
         """Await a step of the start. If it fails, close the store, so that this process can start again."""
         try:
             return await step

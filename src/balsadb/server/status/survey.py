@@ -250,7 +250,7 @@ class Survey:
                 except SSLError as error:
                     pause = REFUSED_SECONDS
                     problems.insert(0, f"TLS with {where} fails ({describe(error)})")
-                except (ProtocolError, msgspec.MsgspecError):
+                except ProtocolError, msgspec.MsgspecError:
                     problems.append(f"{where} does not answer as this member")
                 except OSError:  # includes TimeoutError
                     problems.append(f"this node gets no answer from {where}")

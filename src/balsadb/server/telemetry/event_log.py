@@ -26,7 +26,7 @@ import time
 import traceback
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from balsadb.raft.types import NO_NODE, NodeId
 
@@ -44,8 +44,8 @@ VALUE_CHARACTERS: Final = (3000, 1000, 300, 60)
 The middle is cut out, because a traceback ends with the most important part.
 """
 
-Level: TypeAlias = Literal["info", "warning", "error"]
-Value: TypeAlias = str | int | float | bool | Sequence[int] | None
+type Level = Literal["info", "warning", "error"]
+type Value = str | int | float | bool | Sequence[int] | None
 """The value of a field; a field whose value is None is omitted."""
 
 _BARE = re.compile(r"[A-Za-z0-9_.:/,+@%\[\]-]+\Z")
@@ -177,7 +177,7 @@ def _ascii(value: object) -> str:
 def _write_to_standard_error(line: str) -> bool:
     try:
         number = sys.stderr.fileno()
-    except (OSError, ValueError):  # sys.stderr was replaced by an object without a descriptor
+    except OSError, ValueError:  # sys.stderr was replaced by an object without a descriptor
         sys.stderr.write(line)
         return True
     try:

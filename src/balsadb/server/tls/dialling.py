@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from balsadb.util.tls import NO_TLS
 
-T = TypeVar("T")
 
-
-async def dial(
+async def dial[T](
     connect: Callable[[Mapping[str, Any]], Awaitable[T]], tls: Mapping[str, Any], *, or_plaintext: bool
 ) -> T:
     """Call `connect` with asyncio's `tls` arguments.

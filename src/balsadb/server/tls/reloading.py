@@ -11,19 +11,16 @@ import math
 import os
 import time
 from collections.abc import Callable, Sequence
-from typing import Generic, TypeVar
 
 from balsadb.errors import UsageError
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.text_file import stamps
 
-T = TypeVar("T")
-
 RETRY_SECONDS = 10.0
 """Interval at which invalid files are tried again: a certificate may only be not valid yet."""
 
 
-class Reloaded(Generic[T]):
+class Reloaded[T]:
     """A value loaded from files, and reloaded when they change."""
 
     def __init__(self, files: Sequence[str], make: Callable[[], T], say: Callable[[T], str]) -> None:

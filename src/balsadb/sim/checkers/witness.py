@@ -16,7 +16,6 @@ from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import accumulate
-from typing import TypeAlias
 
 from balsadb.kv.apply.machine import Outcome
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
@@ -24,7 +23,7 @@ from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.types import Index
 from balsadb.sim.history import Action, Operation, step
 
-Effect: TypeAlias = tuple[bytes, bytes]
+type Effect = tuple[bytes, bytes]
 """The key and argument of an applied write, which identify it within a history."""
 
 

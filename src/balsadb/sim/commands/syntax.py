@@ -14,7 +14,7 @@ import random
 import re
 from dataclasses import dataclass
 from functools import cache
-from typing import Final, TypeAlias
+from typing import Final
 
 _UNITS: Final = "M | KM | FT | MI"
 """The geo commands' units. Parsed as one placeholder, `unit`, since they nest in other `|` alternatives."""
@@ -31,7 +31,7 @@ class _Choice:
     ways: tuple[tuple[_Part, ...], ...]
 
 
-_Part: TypeAlias = str | _Optional | _Choice
+type _Part = str | _Optional | _Choice
 
 
 def is_placeholder(word: object) -> bool:

@@ -15,7 +15,6 @@ from __future__ import annotations
 import os.path
 import random
 from collections.abc import Callable, Sequence
-from typing import TypeAlias
 
 from balsadb.errors import StorageError, UsageError
 
@@ -61,7 +60,7 @@ class _Inode:
             self.durable[start:end] = self.data[start:end]
 
 
-_Change: TypeAlias = list[tuple[str, _Inode | None]]
+type _Change = list[tuple[str, _Inode | None]]
 """An atomic directory change: paths with their new inodes, or None for a removed path."""
 
 

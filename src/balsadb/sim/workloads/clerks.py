@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
-from typing import Any, TypeAlias
+from typing import Any
 
 from balsadb.client.core.call import Call
 from balsadb.client.core.router import Router
@@ -36,7 +36,7 @@ PATIENCE_SECONDS = (0.2, 1.0, 4.0)
 DIRECT_US = 50_000
 """How long a reply is awaited on the direct path."""
 
-_Step: TypeAlias = tuple[Action, bytes, bytes]
+type _Step = tuple[Action, bytes, bytes]
 """An action with its key and its value."""
 _OPERATIONS: dict[Action, Any] = {
     Action.GET: operations.get,

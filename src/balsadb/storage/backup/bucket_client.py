@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable
 from functools import cached_property
 from itertools import count
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from balsadb.errors import StorageError, UsageError
 
@@ -33,8 +33,6 @@ RETRY_SECONDS_MAX: Final = 90.0
 _PASSING_STATUSES: Final = (403, 408, 429)
 _PASSING_CODES: Final = ("RequestTimeout", "BadDigest", "IncompleteBody", "InternalError", "SlowDown")
 """Transient error codes that come with status 400, or inside a response with status 200."""
-
-_T = TypeVar("_T")
 
 
 class Incomplete(Exception):
@@ -78,7 +76,7 @@ class BucketClient:
         """A boto3 client with a short timeout, for cleanup calls."""
         return _connect(self._session, min(self._seconds, CLEAN_UP_SECONDS_MAX))
 
-    def call(self, url: str, attempt: Callable[[], _T], *, retry: bool = True) -> _T:
+    def call[T](self, url: str, attempt: Callable[[], T], *, retry: bool = True) -> T:
         """Run `attempt`, retrying transient failures, and return its result. Raises BucketError."""
         from boto3.exceptions import Boto3Error
         from botocore.exceptions import BotoCoreError, ClientError, ConnectionError, HTTPClientError

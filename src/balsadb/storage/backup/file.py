@@ -20,7 +20,7 @@ import os
 import struct
 from collections.abc import Callable, Iterator
 from itertools import takewhile
-from typing import BinaryIO, Final, Protocol, TypeAlias
+from typing import BinaryIO, Final, Protocol
 
 import msgspec
 
@@ -74,10 +74,10 @@ _CHECKSUM_BYTES: Final = 32
 _NO_BLOCK: Final = bytes(_BLOCK.size)
 _ANOTHER: Final = "Use another backup"
 
-Pair: TypeAlias = tuple[bytes, bytes]
+type Pair = tuple[bytes, bytes]
 """A RocksDB key, including its prefix byte, and its value."""
 
-State: TypeAlias = StateStore | MergedState
+type State = StateStore | MergedState
 """What a backup is made of."""
 
 _DECODER: Final[msgspec.msgpack.Decoder[list[Pair]]] = msgspec.msgpack.Decoder(list[Pair])

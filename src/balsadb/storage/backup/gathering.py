@@ -12,7 +12,7 @@ import tempfile
 import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.errors import BalsaError
 from balsadb.kv.protocol.shard_map import HOME, Shard
@@ -27,7 +27,7 @@ PATIENCE_SECONDS: Final = 5.0
 PAUSE_SECONDS: Final = 0.25
 _BLOCK_CACHE_BYTES: Final = 4 * 1024 * 1024
 
-Fetch: TypeAlias = Callable[[Shard, str], str]
+type Fetch = Callable[[Shard, str], str]
 """Receives a shard's state into an empty directory, and returns the state's path. Raises NoState."""
 
 

@@ -13,7 +13,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -31,7 +31,7 @@ VERSIONS: Final = (
     "add a lifecycle rule that expires noncurrent versions"
 )
 
-Complete: TypeAlias = Callable[[StateStore, bool], AbstractContextManager[State]]
+type Complete = Callable[[StateStore, bool], AbstractContextManager[State]]
 """Adds the other shards to a node's state. With True, it may leave out those that give none."""
 
 

@@ -64,7 +64,7 @@ class SearchDirectory:
                     if not record or (len(record), checksum) != (size, expected):
                         return []
                     records.append(record)
-        except (OSError, struct.error):
+        except OSError, struct.error:
             return []
         return records
 

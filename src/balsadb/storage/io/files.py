@@ -113,7 +113,7 @@ class OsFiles:
         """Tell whether there is a file or directory at `path`."""
         try:
             os.lstat(path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
         except OSError as error:
             # After any other error the path may exist, and returning False could make the caller recreate it.

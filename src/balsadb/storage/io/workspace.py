@@ -41,7 +41,7 @@ def _claim(path: str, stack: ExitStack) -> bool:
         lock = _open_lock(path, stack)
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         return os.path.samestat(os.fstat(lock), os.stat(f"{path}/LOCK"))
-    except (BlockingIOError, FileNotFoundError):
+    except BlockingIOError, FileNotFoundError:
         return False
     except OSError:
         if not os.path.exists(f"{path}/LOCK"):

@@ -478,6 +478,6 @@ def _holder(path: str) -> int | None:
                 words = line.split()
                 if words[1] == "FLOCK" and words[3] == "WRITE" and words[5].rpartition(":")[2] == str(inode):
                     return int(words[4])
-    except (OSError, IndexError, ValueError):
+    except OSError, IndexError, ValueError:
         pass
     return None

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from time import monotonic
-from typing import TypeVar
 
 from rocksdict import RdictIter, Snapshot
 
@@ -39,8 +38,6 @@ SLICE_BYTES = 4 * 1024 * 1024
 """A range read ends after this many bytes of keys and values, however few keys it has found."""
 NOT_FOUND = "key not found"
 """The message of the plain `Exception` that a rocksdict snapshot raises for a missing key."""
-
-_T = TypeVar("_T")
 
 
 def is_record(key: bytes) -> bool:
@@ -204,7 +201,7 @@ class StateReader:
         """
         return ((stored_key(name), data) for name, data in self._whole_records(RECORD, RECORDS_END))
 
-    def _do(self, what: str, work: Callable[[], _T]) -> _T:
+    def _do[T](self, what: str, work: Callable[[], T]) -> T:
         """Run a RocksDB operation, and translate a failure into an error for the operator."""
         try:
             return work()

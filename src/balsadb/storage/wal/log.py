@@ -471,7 +471,7 @@ class Wal:
             return []
         try:
             return self._read_extent(extent, first)
-        except (StorageError, DataError):
+        except StorageError, DataError:
             now = self._index.locate(first, first, bytes_max)
             if now is None or now.path != extent.path:
                 return []  # the entry was compacted after the lookup, and its segment is being deleted

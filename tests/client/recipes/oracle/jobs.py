@@ -20,7 +20,7 @@ class Record:
     is_stored: bool = False
     may_be_acked: bool = False
     is_acked: bool = False
-    delivery: "Delivery | None" = None
+    delivery: Delivery | None = None
 
 
 class Jobs(Scenario):

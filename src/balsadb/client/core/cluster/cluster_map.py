@@ -101,7 +101,7 @@ class Spread(NamedTuple):
 
     def ranges(self) -> list[range]:
         """Return the slots of each shard."""
-        return list(map(range, self.starts, (*self.starts[1:], SLOTS)))
+        return list(map(range, self.starts, (*self.starts[1:], SLOTS), strict=False))
 
 
 class ClusterMap:

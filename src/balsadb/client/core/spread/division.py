@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from balsadb.client.core.call import Random
 from balsadb.client.core.cluster.cluster_map import Spread
@@ -30,8 +30,8 @@ from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.wrappers import SLOTS_READ, SLOTS_WRITE, unwrap_once, unwrap_slots
 from balsadb.resp.frames import ReplyFramer
 
-_Argv: TypeAlias = list[bytes]
-_Piece: TypeAlias = tuple[int, _Argv, list[int]]
+type _Argv = list[bytes]
+type _Piece = tuple[int, _Argv, list[int]]
 """A command's part in one slot, with the positions of its keys among those of the whole."""
 
 _NULLS: Final[tuple[object, ...]] = None, b"$-1\r\n", b"_\r\n"

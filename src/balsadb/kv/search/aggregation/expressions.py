@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.search.aggregation.functions import COMPARISONS, FUNCTIONS, OPERATORS, TAKE_NULL, is_true
 from balsadb.kv.search.aggregation.values import Memory, Value, Values, size_of
@@ -17,7 +17,7 @@ from balsadb.kv.search.scanner import PARAMETER, QUOTED, Scanner
 from balsadb.kv.search.text import unescaped
 from balsadb.kv.store.work_meter import UNIT_BYTES
 
-Expression: TypeAlias = Callable[[Values], Value]
+type Expression = Callable[[Values], Value]
 
 _OPERATOR: Final = re.compile(rb"\|\||&&|[=!<>]=|[-+*/%^<>]")
 _LEVELS: Final = {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.search.aggregation.cursors import COUNT, IDLE_MS_MAX, open_cursor
@@ -29,7 +29,7 @@ STEPS_MAX: Final = 64
 _KEY: Final = b"__key"
 _SCORE: Final = b"__score"
 
-_Step: TypeAlias = Callable[..., Rows]
+type _Step = Callable[..., Rows]
 
 
 class _Need(NamedTuple):

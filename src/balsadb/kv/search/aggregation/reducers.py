@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from zlib import crc32
 
 from balsadb.kv.documents.scratch import truncate
@@ -162,7 +162,7 @@ def _items(values: Collection[Value], meter: WorkMeter) -> Items:
     return items_of(list(values), meter)
 
 
-Maker: TypeAlias = Callable[[], Reducer]
+type Maker = Callable[[], Reducer]
 
 
 def parse_reducer(kind: bytes, arguments: Arguments, use: Callable[[bytes], bytes]) -> Maker:

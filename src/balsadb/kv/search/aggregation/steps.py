@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import total_ordering
 from itertools import islice, product
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from balsadb.kv.documents.scratch import Scratch
 from balsadb.kv.search.aggregation.expressions import Expression
@@ -16,7 +16,7 @@ from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.ranking import sort_by_rank
 from balsadb.kv.store.work_meter import WorkMeter
 
-Rows: TypeAlias = Iterator[Values]
+type Rows = Iterator[Values]
 COMBINATIONS_MAX: Final = 100_000
 _COMBINATIONS_OF_A_ROW: Final = 1_000
 """GROUPBY takes this many combinations of list elements for each row, and `COMBINATIONS_MAX` more."""

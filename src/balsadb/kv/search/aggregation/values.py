@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import cached_property
 from math import isnan
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.scores import parse_score
@@ -14,8 +14,8 @@ from balsadb.kv.search.content import number_text
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import derive
 
-Value: TypeAlias = "float | bytes | Items | None"
-Values: TypeAlias = dict[bytes, Value]
+type Value = "float | bytes | Items | None"
+type Values = dict[bytes, Value]
 """A row, by property."""
 
 MEMORY_BYTES_MAX: Final = 256 * 1024 * 1024

@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import chain, groupby, islice
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.search.by_rows.number_set import NumberSet
 from balsadb.kv.search.index import Index
@@ -21,7 +21,7 @@ from balsadb.kv.store.key_encoding import end_of
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import SLICE_ITEMS, sort
 
-Positions: TypeAlias = dict[bytes, Sequence[int]]
+type Positions = dict[bytes, Sequence[int]]
 """Ascending postings for the prefix of each field's terms, in the order of those."""
 _OBJECT_BYTES: Final = 320
 _BEGINNINGS_MAX: Final = 32

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from balsadb.kv.store.work_meter import WorkMeter
 
-Numbers: TypeAlias = NDArray[np.int64]
-Scores: TypeAlias = NDArray[np.float64]
-Mask: TypeAlias = NDArray[np.bool_]
+type Numbers = NDArray[np.int64]
+type Scores = NDArray[np.float64]
+type Mask = NDArray[np.bool_]
 
 OFFLOADED_ITEMS: Final = 262_144
 """Arithmetic on this many elements takes some milliseconds, and runs in a worker thread (rule R8)."""
@@ -27,8 +27,6 @@ _CALL_UNITS: Final = 4
 _RESULT_BYTES: Final = 8
 _TEMPORARY_BYTES: Final = 48
 _SLICE_ITEMS: Final = 1_024
-
-_T = TypeVar("_T")
 
 
 class Found(NamedTuple):
@@ -59,10 +57,10 @@ class Arrays:
         self._largest = 0
         """The most elements for which temporary arrays were reserved."""
 
-    def run(self, size: int, work: Callable[..., _T], *arguments: Any, passes: int = 1) -> _T:
+    def run[T](self, size: int, work: Callable[..., T], *arguments: Any, passes: int = 1) -> T:
         """Call a function on about `size` elements. It must neither read the state nor use the meter."""
 
-        def quietly(_: WorkMeter) -> _T:
+        def quietly(_: WorkMeter) -> T:
             with np.errstate(all="ignore"):  # weights may overflow
                 return work(*arguments)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from itertools import accumulate, chain, groupby
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -31,7 +31,7 @@ _LOOKUP_SEGMENTS: Final = 8
 _READ_SEGMENTS: Final = 4
 """Reading a word from one segment costs as much as reading it from a group of this many."""
 
-Postings: TypeAlias = Iterable[tuple[bytes, bytes]]
+type Postings = Iterable[tuple[bytes, bytes]]
 """Terms, of which only the field counts, and their packed postings."""
 
 
@@ -53,7 +53,7 @@ class _Stretch(NamedTuple):
     """The first slot of the segment that has the tail."""
 
 
-Part: TypeAlias = tuple[Slots, Postings]
+type Part = tuple[Slots, Postings]
 
 
 class _Inverted:

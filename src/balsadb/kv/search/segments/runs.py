@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -15,7 +15,7 @@ from balsadb.kv.store.work_meter import UNIT_BYTES
 from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.long_lists import sort
 
-_Chunk: TypeAlias = tuple[list[bytes], list[bytes]]
+type _Chunk = tuple[list[bytes], list[bytes]]
 """Terms, and the postings of each."""
 _TERM_BYTES: Final = 16
 """What a term counts towards `chunk_bytes` beyond its bytes, since a lookup decodes its whole chunk."""

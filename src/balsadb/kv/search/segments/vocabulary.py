@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -27,7 +27,7 @@ _LAST_BOUND: Final = b"\xff"
 """A chunk is stored under a bound that none of its keys exceeds."""
 _FOLDED_BYTES: Final = 64
 """Removing the accents from this many bytes is a unit of work."""
-_Value: TypeAlias = bytes | int
+type _Value = bytes | int
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(tuple[list[bytes], list[_Value]]).decode

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from balsadb.kv.search.vector_format import BFLOAT16, CODES, COSINE, L2, VectorFormat
 
-Array: TypeAlias = NDArray[Any]
+type Array = NDArray[Any]
 
 _ERROR: Final = 2.0**-23
 """A bound of what each dimension adds to the error of a distance, relative to the vectors' squares."""
@@ -43,7 +43,8 @@ def squares_of(vectors: Array) -> Array:
 @np.errstate(all="ignore")
 def products(vectors: Array, queries: Array) -> Array:
     """Return the dot products. The GIL is released meanwhile."""
-    return vectors @ queries
+    result: Array = vectors @ queries
+    return result
 
 
 @np.errstate(all="ignore")

@@ -91,7 +91,7 @@ def restore(loader: Loader, count: int) -> None:
             if digests.get(saved.number) == saved.digest:
                 loader.keep(_block(saved, table.codebook))
             loader.meter.add(32)
-    except (msgspec.DecodeError, ValueError):
+    except msgspec.DecodeError, ValueError:
         pass  # another version has written the file
     if table.read_file is read:
         table.read_file = None

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import cached_property, partial
-from typing import Final, NamedTuple, TypeAlias, TypeVar
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -45,8 +45,7 @@ _BOUNDS_BYTES: Final = 48
 _SORT_BYTES: Final = 48
 """The memory for each vector while candidates are chosen, distances are bounded, and results are sorted."""
 
-_T = TypeVar("_T")
-_Products: TypeAlias = tuple[Array, Array | int]
+type _Products = tuple[Array, Array | int]
 """A block's dot products with the query, and the steps to which its vectors were rounded for them."""
 
 
@@ -99,7 +98,7 @@ class VectorSearch:
         is_near = distances <= radius
         return self._sort(len(numbers), partial(_neighbourhood, numbers[is_near], distances[is_near]))
 
-    def _sort(self, count: int, work: Callable[[], _T]) -> _T:
+    def _sort[T](self, count: int, work: Callable[[], T]) -> T:
         """Return the result of work that is like sorting `count` numbers."""
         self._meter.reserve(_SORT_BYTES * count)
         return work() if count <= _SORTED_MAX else self._meter.offload(count // 4, lambda _: work())

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from functools import cache
 from itertools import compress, filterfalse
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from zlib import crc32
 
 from balsadb.kv.search.schema import CHINESE, ENGLISH
@@ -31,7 +31,7 @@ _SHORT_STEM: Final = re.compile(rb"[^aeiouy]+|[^aeiouy]?[aeiouy]")
 _INFLECTIONS: Final = WORD_END, b"'", b"ed", b"es", b"ing"
 """How an English word goes on after a `_SHORT_STEM`."""
 
-Stems: TypeAlias = Callable[[bytes], set[bytes]]
+type Stems = Callable[[bytes], set[bytes]]
 
 
 @cache

@@ -221,4 +221,4 @@ def _paired(text: str) -> str:
 
 def _pairs(found: re.Match[str]) -> str:
     run = found[0]
-    return SEPARATOR.join(["", *map(add, run, run[1:]), run[-1], ""])
+    return SEPARATOR.join(["", *map(add, run, run[1:], strict=False), run[-1], ""])

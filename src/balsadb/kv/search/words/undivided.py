@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from itertools import groupby
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.search.text import WORD, normal_word
 from balsadb.kv.search.words import tokenizers
@@ -27,7 +27,7 @@ from balsadb.kv.store.work_meter import WorkMeter
 _CACHED_BYTES: Final = 32
 _COMPARED_BYTES: Final = 2_048
 """A longer word is kept undivided even if it has only one part."""
-Stretch: TypeAlias = tuple[bytes, Iterable[list[bytes]]]
+type Stretch = tuple[bytes, Iterable[list[bytes]]]
 """An undivided word and its parts; or no such word, and words on which the tokenizers agree."""
 
 
@@ -79,7 +79,7 @@ def _written(text: bytes, meter: WorkMeter) -> Iterator[list[bytes]]:
             yield spaced.split()
             start += len(spaced)
         else:  # a word that is long or has an escape
-            word = text[start : WORD.end(text, start)]
+            word = found[0] if (found := WORD.match(text, start)) else b""
             meter.add(2 + len(word) // 128)
             if word:
                 yield [normal_word(word) if word.isascii() else word]

@@ -5,14 +5,14 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeAlias
+from typing import Any
 
 from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.raft.types import Millis, NodeId
 from balsadb.server.clients.commands.info import raft_role
 from balsadb.server.clients.commands.view import NodeStatus
 
-Facts: TypeAlias = dict[str, Any]
+type Facts = dict[str, Any]
 """Field names with numbers, strings, booleans or tuples of numbers, in display order."""
 
 

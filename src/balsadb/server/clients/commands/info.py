@@ -185,7 +185,7 @@ def swapped_bytes() -> int:
         with open("/proc/self/status", "rb") as file:
             lines = dict(line.split(b":", 1) for line in file)
             return int(lines[b"VmSwap"].split()[0]) * 1024
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return 0  # not Linux
 
 
@@ -194,7 +194,7 @@ def resident_bytes() -> int:
     try:
         with open("/proc/self/statm", "rb") as file:
             return int(file.read().split()[1]) * _PAGE_BYTES
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return 0  # not Linux
 
 

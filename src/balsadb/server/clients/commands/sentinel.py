@@ -8,7 +8,7 @@ node names only the leader, and otherwise says that the master is down. Some cli
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER
 from balsadb.kv.protocol.numbers import integer
@@ -25,7 +25,7 @@ SWITCH_MASTER: Final = b"+switch-master"
 _ABOUT_MASTER: Final = frozenset([b"GET-MASTER-ADDR-BY-NAME", b"MASTER", b"MASTERS", b"REPLICAS", b"SLAVES"])
 _NO_SUCH_MASTER: Final = ErrorReply(b"ERR No such master with that name")
 
-_OfMaster: TypeAlias = Callable[[NodeStatus, bytes], Reply]
+type _OfMaster = Callable[[NodeStatus, bytes], Reply]
 """A handler for a SENTINEL subcommand that takes a master name. The name is already validated."""
 
 

@@ -7,13 +7,13 @@ and Prometheus does not take a reset for a restart.
 from __future__ import annotations
 
 from collections import Counter
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.commands.table import lookup
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.telemetry.counters import ASKED_AS, UNKNOWN_COMMAND
 
-Fields: TypeAlias = list[tuple[str, str | int]]
+type Fields = list[tuple[str, str | int]]
 """The (name, value) lines of one INFO section, in output order."""
 
 LONG_READ_STATES: Final = ("running", "waiting")

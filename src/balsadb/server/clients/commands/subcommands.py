@@ -7,7 +7,7 @@ those of the locally answered containers, such as CLIENT and CONFIG, to their ha
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.commands.subcommands import help_of
 from balsadb.kv.commands.table import COMMANDS, Subcommand
@@ -17,7 +17,7 @@ from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import shown, word
 
-Handler: TypeAlias = Callable[[ClientState, NodeView, list[bytes]], Reply]
+type Handler = Callable[[ClientState, NodeView, list[bytes]], Reply]
 """Answers one command. Never raises, whatever the arguments; may change the client's state."""
 
 

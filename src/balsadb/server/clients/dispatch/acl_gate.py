@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.commands.table import lookup
@@ -38,7 +38,7 @@ _HELLO_WITHOUT: Final = ErrorReply(
     b"the same time"
 )
 
-Dispatch: TypeAlias = Callable[[list[list[bytes]]], CommandGroup]
+type Dispatch = Callable[[list[list[bytes]]], CommandGroup]
 """The signature of `Dispatcher.dispatch` and of the gates in front of it."""
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeAlias, cast
+from typing import Any, Final, cast
 
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
@@ -25,7 +25,7 @@ PIECE_BYTES: Final = 64 * 1024
 SECONDS_MAX: Final = 30.0
 """Timeout for all commands of one HTTP request. Only very long commands take this long."""
 
-Endpoint: TypeAlias = tuple[str, int]
+type Endpoint = tuple[str, int]
 
 
 class TooLong(Exception):

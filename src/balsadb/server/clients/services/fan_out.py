@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from itertools import chain
 from operator import itemgetter
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from balsadb.kv.protocol.reply import Publication, Push, Reply
 from balsadb.resp.encode import encode_reply
@@ -13,10 +13,8 @@ from balsadb.resp.encode import encode_reply
 PIECE_BYTES: Final = 32 * 1024
 """Short messages are joined up to this size. A slow subscriber's queue only refers to the pieces."""
 
-S = TypeVar("S")
 
-
-class FanOut(Generic[S]):
+class FanOut[S]:
     """Some messages, each under the subscriptions that it matches."""
 
     def __init__(

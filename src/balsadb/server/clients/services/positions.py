@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from itertools import groupby
 from operator import attrgetter
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Publication, Push, Reply, Status
@@ -23,7 +23,7 @@ from balsadb.server.clients.services.subscriptions import WORDS, Deliver, Kind, 
 RESUMED: Final = Status(b"RESUMED")
 _NOT_KEPT: Final = ErrorReply(b"COMPACTED this node does not have the messages since the subscriber's last")
 
-Names: TypeAlias = Mapping[int, Iterable[bytes]]
+type Names = Mapping[int, Iterable[bytes]]
 """Channels and patterns, by `Kind`."""
 
 

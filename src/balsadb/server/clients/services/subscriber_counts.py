@@ -8,7 +8,7 @@ that has missed one asks for all counts again.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX
 from balsadb.kv.protocol.reply import Publication
@@ -32,7 +32,7 @@ REPORT_BYTES_HIGH: Final = 256 * 1024
 _COUNT_BYTES: Final = 64
 """What a count adds to a report's size besides its name. It is high, to bound the receiver's work too."""
 
-_Key: TypeAlias = tuple[int, bytes]
+type _Key = tuple[int, bytes]
 """The `Kind` and name of a channel or pattern."""
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
@@ -39,7 +39,7 @@ CHANNEL: Final = b"__redis__:invalidate"
 _NOBODY: Final = 0
 """No client has this ID."""
 
-Changes: TypeAlias = tuple[Index, Index]
+type Changes = tuple[Index, Index]
 """The log indexes of the first and the last change that an invalidation is for."""
 
 

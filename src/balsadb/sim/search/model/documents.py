@@ -7,12 +7,12 @@ import math
 import struct
 from collections import Counter
 from functools import lru_cache
-from typing import Any, TypeAlias
+from typing import Any
 
 from balsadb.kv.search.schema import Field, Schema
 from balsadb.sim.search.model.words import decode, is_paired, lower, split, symbols, tokenize
 
-Content: TypeAlias = bytes | tuple[tuple[bytes, bytes], ...]
+type Content = bytes | tuple[tuple[bytes, bytes], ...]
 """A JSON text, or the fields of a hash."""
 
 
@@ -82,7 +82,7 @@ def parse_document(content: Content, schema: Schema, is_unicode: bool) -> Docume
     """Return a document, or None if a value does not suit its field."""
     try:
         return Document(content, schema, is_unicode)
-    except (_Unfit, struct.error):
+    except _Unfit, struct.error:
         return None
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias
+from typing import Final
 
-Options: TypeAlias = dict[bytes, list[bytes]]
+type Options = dict[bytes, list[bytes]]
 """The arguments of each option, without their count."""
 
 _COUNTED: Final = b"PARAMS", b"INFIELDS", b"INKEYS", b"RETURN", b"LOAD"

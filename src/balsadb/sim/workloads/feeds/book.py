@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from typing import TypeAlias
 
 from balsadb.kv.apply.machine import Outcome
 from balsadb.kv.commands.keys import type_of
@@ -15,9 +14,9 @@ from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.watched import Reference
 from balsadb.sim.workloads.feeds.fixtures import DATABASE, FAMILY, FOLLOWED, elements_in
 
-Shown: TypeAlias = tuple[bytes, bytes | None]
+type Shown = tuple[bytes, bytes | None]
 """A key's type, and its value if it is a string."""
-Contents: TypeAlias = dict[bytes, Shown]
+type Contents = dict[bytes, Shown]
 """The type and value of each existing key among `fixtures.FOLLOWED`."""
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from enum import Enum
-from typing import NamedTuple, Protocol, TypeAlias
+from typing import NamedTuple, Protocol
 
 from balsadb.kv.protocol.reply import Reply
 from balsadb.sim.checkers.ledger import SEPARATOR
@@ -21,7 +21,7 @@ COUNTER = b"{p}:counter"
 STREAM = b"{c}:stream"
 """It moves only if home is spread twice."""
 
-EntryId: TypeAlias = tuple[int, ...]
+type EntryId = tuple[int, ...]
 
 
 class Readable(Protocol):

@@ -10,7 +10,7 @@ from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from math import inf
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.proxy.resends import RESENT
@@ -31,7 +31,7 @@ _BLOCKING = b"BLPOP", b"XREAD"
 _NO_WRITES = *_SET_UP, *_BLOCKING, b"GET", b"LLEN", b"WATCH", b"UNWATCH", b"MULTI", b"EXEC", b"DISCARD"
 _IDEMPOTENT = b"SET", b"HSET"
 
-Request: TypeAlias = list[list[bytes]]
+type Request = list[list[bytes]]
 """A command, or the commands of a transaction."""
 
 

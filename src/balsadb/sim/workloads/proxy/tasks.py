@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Generator
-from typing import Any, TypeAlias
+from typing import Any
 
 from balsadb.kv.protocol import errors
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
@@ -27,8 +27,8 @@ from balsadb.sim.workloads.proxy.book import (
 )
 from balsadb.sim.workloads.proxy.contract import FAILURES, REFUSED
 
-Pipeline: TypeAlias = list[list[bytes]]
-Task: TypeAlias = Generator[Pipeline, list[Reply], str]
+type Pipeline = list[list[bytes]]
+type Task = Generator[Pipeline, list[Reply], str]
 """Its result is a word for `Book.results`."""
 
 FAILED = "failed"
