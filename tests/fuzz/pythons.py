@@ -1,4 +1,4 @@
-"""Checks that several Pythons give the same replies and checksums: `make test-same-results`, or
+"""Checks that several Pythons give the same replies and checksums.
 
 PYTHONPATH=tests python -m fuzz.pythons ONE/bin/python OTHER/bin/python --seeds 100
 """

@@ -148,7 +148,7 @@ def test_a_header_is_the_last_one_of_its_key_however_often_places_are_reused():
             known, deleted = known + 1, deleted + (header is None)
             assert fields(header) == fields(model[other])
     assert 500 < deleted < known - 500
-    assert len(presence._table) == size + 1
+    assert len(presence._table) == size
 
 
 def test_it_holds_nearly_as_many_keys_as_it_has_room_for_at_half_load():
