@@ -96,7 +96,8 @@ def test_a_node_serves_with_one_flag_answers_health_checks_and_takes_a_renewal(r
             contextlib.closing(fetch(f"http://127.0.0.1:{http}/status")),
         ):
             pass
-        assert b"use https" in refused.value.read()
+        with refused.value as page:
+            assert b"use https" in page.read()
 
         assert balsadb("certs", "renew", root, "--days", "100").returncode == 0
         context = ssl.create_default_context(cafile=ca)

@@ -85,7 +85,8 @@ def test_a_message_right_after_a_subscription_arrives(at):
 def test_a_write_does_not_overtake_a_message_of_its_connection(shards, at):
     at.other.set(HIGH, "old")
     with socket.create_connection(parse_address(shards[1].servers[0]), 30) as raw:
-        at.home.client_pause(30_000, all=False)
+        # That is refused until home has removed the node that the spread has taken.
+        wait_until(lambda: at.home.client_pause(30_000, all=False), despite=redis.ResponseError)
         for line in b"PUBLISH late 1\r\n", b"SET a new\r\n":
             raw.sendall(line)
             at.other.set("{a}other", 1)

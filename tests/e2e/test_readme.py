@@ -32,7 +32,7 @@ TEXT = (ROOT / "README.md").read_text()
 RUN, TEST, INSTALL, SERVE, FIRST_GET, JOIN_TWO, JOIN_THREE, SECRETS, NODE, EXPORT, *CLIENTS = steps(TEXT)
 (COUNTER,) = [block for block in read(TEXT) if isinstance(block, Block) and block.language == "python"]
 (DASHBOARD,) = re.findall(r"http://[\d.:]+/", RUN.command)
-CLONED = (".ci", "Makefile", "README.md", "hatch_build.py", "pyproject.toml", "src")
+CLONED = (".ci", ".python-version", "Makefile", "README.md", "hatch_build.py", "pyproject.toml", "src")
 """What it takes of a clone to install and run it."""
 FETCH = """
 import sys, urllib.request

@@ -269,7 +269,8 @@ def test_after_the_expiry_everything_names_the_cause(site):
     time.sleep(6.5)
     with pytest.raises(urllib.error.HTTPError) as refusal:
         urllib.request.urlopen(f"http://{cluster.nodes[1].http_address}/readyz", timeout=10)
-    assert re.fullmatch(rb"the certificate of the \w+ port expired on .* UTC", refusal.value.read())
+    with refusal.value as page:
+        assert re.fullmatch(rb"the certificate of the \w+ port expired on .* UTC", page.read())
     assert "certificate has expired" in doctor(site, "--certs certs/client")
     with local_proxy(cluster.servers, "--certs", str(site.client), "--timeout", "3") as proxy:
         for client in (

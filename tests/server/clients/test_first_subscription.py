@@ -63,6 +63,17 @@ def test_a_subscription_changes_after_the_commands_before_it(is_one_chunk, comma
     assert subscriptions.listeners(Kind.CHANNEL, b"news") == after
 
 
+@pytest.mark.parametrize("is_one_chunk", [True, False])
+@pytest.mark.parametrize(("other", "listeners"), [(b"", 1), (b"GET k\r\n", 0), (b"SET k v\r\n", 0)])
+def test_a_subscription_does_not_wait_for_the_end_of_a_session(is_one_chunk, other, listeners):
+    server = Rig()
+    connection, _ = server.connect(kernel_bytes=1 << 30)
+    chunks = [b"SESSION CLOSE id\r\n" + other, b"SUBSCRIBE news\r\n"]
+    for chunk in [b"".join(chunks)] if is_one_chunk else chunks:
+        connection.data_received(chunk)
+    assert server.registry.subscriptions.listeners(Kind.CHANNEL, b"news") == listeners
+
+
 def test_the_messages_of_one_turn_arrive_in_their_order():
     subscriber = Subscriber()
     subscriber.request.replies = [[1, 0]]

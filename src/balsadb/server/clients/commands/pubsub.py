@@ -12,6 +12,7 @@ from balsadb.server.clients.commands.listening import is_relayed, refuse_channel
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.context.replies import word
 from balsadb.server.clients.services.subscriptions import Kind
 
 
@@ -34,6 +35,15 @@ SUBSCRIBING: Final = {
     b"PUNSUBSCRIBE": partial(_unsubscribe, Kind.PATTERN),
     b"SUNSUBSCRIBE": partial(_unsubscribe, Kind.SHARD),
 }
+
+
+def delays_subscribing(writes: list[list[bytes]], answers: int) -> bool:
+    """Tell whether one of `SUBSCRIBING` must wait for some earlier commands, of which these are the writes.
+
+    SESSION touches no data. Our clients close their session just before they subscribe, and a message that
+    their program publishes next must not overtake the subscription.
+    """
+    return len(writes) < answers or any(word(argv[0]) != b"SESSION" for argv in writes)
 
 
 def awaits_relay(client: ClientState, view: NodeView, argv: list[bytes]) -> bool:

@@ -23,7 +23,12 @@ from balsadb.server.clients.commands import acl, run
 from balsadb.server.clients.commands.clerk import begin_resume
 from balsadb.server.clients.commands.config import logged_form
 from balsadb.server.clients.commands.connection import read_login
-from balsadb.server.clients.commands.pubsub import SUBSCRIBING, awaits_relay, confirm_relayed
+from balsadb.server.clients.commands.pubsub import (
+    SUBSCRIBING,
+    awaits_relay,
+    confirm_relayed,
+    delays_subscribing,
+)
 from balsadb.server.clients.commands.sentinel import awaits_leader
 from balsadb.server.clients.commands.shards import logged_change
 from balsadb.server.clients.commands.view import NodeView
@@ -169,7 +174,7 @@ class NodeCommands:
     def _subscribe(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         state = self._state
         if not awaits_relay(state, self._view, argv):
-            if not group.answers or group.stands_alone():  # it takes effect after the commands before it
+            if not delays_subscribing(group.writes, group.answers) or group.stands_alone():
                 self._answer_last(group, command, argv)
         elif group.stands_alone():
             # Subscribe now, and confirm that once the messages of the shard of slot 0 arrive here.

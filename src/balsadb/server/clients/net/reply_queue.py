@@ -10,7 +10,7 @@ from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.requests.request import Request, RequestKind
 from balsadb.resp.encode import encode_pieces, encode_short
-from balsadb.server.clients.commands.pubsub import SUBSCRIBING
+from balsadb.server.clients.commands.pubsub import SUBSCRIBING, delays_subscribing
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.lifted_errors import with_hint, with_hints
 from balsadb.server.clients.context.replies import tagged, word
@@ -112,8 +112,13 @@ class ReplyQueue:
         return isinstance(head, Request) and len(_early_replies(head)) > self._cursor
 
     def holds_back(self, argv: list[bytes]) -> bool:
-        """Tell whether a command must wait for a request in flight. One that subscribes waits for all."""
-        return self.awaited is not None or (self.unanswered > 0 and word(argv[0]) in SUBSCRIBING)
+        """Tell whether a command must wait for a request in flight."""
+        if self.awaited is not None:
+            return True
+        if not (self.unanswered and word(argv[0]) in SUBSCRIBING):
+            return False
+        requests = [item for item in self.items if isinstance(item, Request)]
+        return any(delays_subscribing(one.commands, one.answers) for one in requests)
 
     def add_leading(self, literals: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
         """Queue a command group's `literals` that precede its first reply from the replica; return the rest.
