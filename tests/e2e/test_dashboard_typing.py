@@ -64,6 +64,25 @@ def test_random_lines_store_what_redis_cli_stores(visit, node, tmp_path, seed):
     assert contents(port_of(node)) == expected
 
 
+def test_several_pasted_lines_are_refused_instead_of_joined(visit, ask):
+    def paste(text):
+        page.evaluate("text => navigator.clipboard.writeText(text)", text)
+        page.keyboard.press("ControlOrMeta+V")
+
+    ask("MSET", "one", 1, "two", 2)
+    page = visit("commands")
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    line = page.locator("#line")
+    expect(line).to_be_focused()
+    paste("DEL one\r\nGET two")
+    expect(line).to_have_js_property("validationMessage", "This field takes one line. Nothing was inserted.")
+    expect(line).to_have_value("")
+    paste("DEL one\n")
+    page.keyboard.press("Enter")
+    expect(page.locator("#answers pre")).to_have_text(["(integer) 1"])
+    assert ask("MGET", "one", "two") == [None, b"2"]
+
+
 def test_lines_that_are_typed_ahead_wait_for_their_database(visit, ask):
     page = visit("commands")
     with holding(page, "line"):

@@ -76,6 +76,15 @@ addEventListener("unhandledrejection", (event) => {
   location.reload();  // so that the next user sees none of this user's data
 });
 addEventListener("hashchange", go);
+// A field of one line turns line breaks into spaces, so two pasted commands would run as one.
+for (const kind of ["paste", "drop"]) addEventListener(kind, (event) => {
+  const field = event.target, text = (event.clipboardData ?? event.dataTransfer).getData("text");
+  if (!(field instanceof HTMLInputElement) || !/[\r\n][^\r\n]/.test(text)) return;
+  event.preventDefault();
+  field.setCustomValidity("This field takes one line. Nothing was inserted.");
+  field.reportValidity();
+  for (const next of ["keydown", "beforeinput", "blur"]) field.addEventListener(next, () => field.setCustomValidity(""), {once: true});
+});
 // What stays in view below the header needs its height, which depends on how its line wraps.
 new ResizeObserver(([{target}]) => document.body.style.setProperty("--header", target.offsetHeight + "px")).observe(document.querySelector("header"));
 follow((status) => {
