@@ -31,6 +31,7 @@ from e2e.migration.migrating import (
     url_without,
 )
 from kit.waiting import wait_until
+from real_redis import real_redis
 
 MANY = 300
 """Elements of a collection that is copied in slices here."""
@@ -310,6 +311,15 @@ def test_failures_beyond_those_that_are_remembered_are_counted(cluster, old, new
 def test_functions_that_the_user_may_not_read_are_named(cluster, old, new, capsys):
     assert not import_(cluster, url_without(old, "-function"))
     assert "not copied: the functions: NOPERM" in capsys.readouterr().err
+
+
+def test_functions_behind_a_renamed_command_are_named(cluster, new, tmp_path, capsys):
+    with real_redis(tmp_path, "--rename-command", "FUNCTION", "HIDDEN") as port:
+        old = redis_py.Redis(port=port)
+        assert import_(cluster, url_of(old))
+        old.execute_command("HIDDEN", "LOAD", "#!lua name=one\nredis.register_function('f', function() end)")
+        assert not import_(cluster, url_of(old))
+    assert "not copied: the functions: ERR unknown command 'FUNCTION'" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("permissions", ["-pexpiretime -pttl", "-dump -get", "resetkeys ~b"])

@@ -34,8 +34,12 @@ class Functions:
                 raise
             if str(error).endswith("already exists"):
                 failures.add_other("the functions", f"{error}; remove its library here with FUNCTION DELETE")
-            elif not str(error).startswith("ERR unknown command"):  # Redis before 7.0 has no functions
+            elif not str(error).startswith("ERR unknown command") or self._has_libraries():
                 failures.add_other("the functions", str(error))
+
+    def _has_libraries(self) -> bool:
+        """Tell a source that has renamed FUNCTION from one without functions, such as Redis 6."""
+        return any(server.verify().get("number_of_libraries", "0") != "0" for server in self._source.servers)
 
     def _copy(self) -> None:
         here = self._target.clerk(0).execute
