@@ -13,6 +13,7 @@ from redis.retry import Retry
 import balsadb.redis
 import balsadb.redis.asyncio
 from balsadb import BlockingClerk, Clerk
+from balsadb.client import front
 from balsadb.errors import ClientError
 from balsadb.redis import sockets
 from balsadb.testing import LocalCluster
@@ -68,6 +69,22 @@ def blocking_clerk_that_pops(stack, url):
     return partial(with_alarm, partial(stack.enter_context(BlockingClerk(url)).blmove, "k", "k", 5))
 
 
+def clerk_for_each_call(stack, url):
+    async def call():
+        async with Clerk(url) as client:
+            return await client.exists("k")
+
+    return lambda: asyncio.run(asyncio.wait_for(call(), SECONDS))
+
+
+def blocking_clerk_for_each_call(stack, url):
+    def call():
+        with BlockingClerk(url, timeout=SECONDS) as client:
+            return client.exists("k")
+
+    return call
+
+
 def async_redis(stack, url):
     client = balsadb.redis.asyncio.from_url(url)
     return with_cancellation(stack, partial(client.exists, "k"), client.aclose)
@@ -113,6 +130,8 @@ def cluster():
         clerk_that_pops,
         blocking_clerk,
         blocking_clerk_that_pops,
+        clerk_for_each_call,
+        blocking_clerk_for_each_call,
         async_redis,
         sync_redis,
         redis_for_each_call,
@@ -126,6 +145,7 @@ def test_calls_succeed_again_while_the_leader_is_frozen(cluster, program, monkey
             return call()
 
     monkeypatch.setattr(sockets, "topologies", {})
+    monkeypatch.setattr(front._UNANSWERED, "waits", {})
     leader = cluster.wait_leader()
     servers = sorted(cluster.servers, key=lambda server: server != cluster.nodes[leader].client_address)
     with contextlib.ExitStack() as stack:

@@ -17,12 +17,16 @@ from balsadb.client.config.servers import SERVERS_VARIABLE, Said, read_flag, rea
 from balsadb.client.config.tls import TlsSetting, client_contexts
 from balsadb.client.core.call import ClerkOptions
 from balsadb.client.core.cluster.cluster_map import ClusterMap
+from balsadb.client.core.cluster.unanswered import Unanswered
 from balsadb.client.core.router import Router
 from balsadb.client.protocol.encoding import to_text
 from balsadb.client.protocol.operations import Operation
 from balsadb.client.protocol.revisions import Revisions
 from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
+
+_UNANSWERED = Unanswered()
+"""Shared by all Clerks, since a program may open one for each request."""
 
 Text = TypeVar("Text", bytes, str, default=bytes)
 
@@ -81,6 +85,7 @@ class Front[Text: (bytes, str)]:
         self._decodes = decode_responses
         self._database = target.database
         self._cluster = ClusterMap(warn)
+        self._cluster.unanswered = _UNANSWERED
         self._revisions = Revisions()
         self._begin()
 

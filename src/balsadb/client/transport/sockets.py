@@ -138,6 +138,7 @@ class Sockets:
             if closing is not None:
                 self._finish([closing], me)
             with self._lock:
+                self.core.stop_waiting(time.monotonic())
                 self.core.close()
             self._after_worker(self._poller.close)
         except BaseException:
