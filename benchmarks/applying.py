@@ -87,7 +87,7 @@ class Load:
 
     def _encode(self, commands: list[list[bytes]], callers: list[SelectedCaller]) -> bytes:
         self._batches += 1
-        return encode_batch(1, 1, self._batches, commands, callers, self.machine.level)
+        return encode_batch(1, 1, self._batches, commands, callers)
 
     def _apply(self, payload: bytes) -> list[Reply]:
         index = self.machine.applied_index + 1

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from balsadb.kv.apply.runners import INSIDE
 from balsadb.kv.commands.table import COMMANDS, Kind
-from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.protocol.features import NEWEST
 
 DOCUMENTATION = Path(__file__).parents[1] / "docs" / "commands.md"
 OF_CLIENTS = Path(__file__).parents[1] / "src/balsadb/client/protocol/command_table.py"
@@ -42,7 +42,7 @@ def table(groups: str) -> list[str]:
 def syntax(groups: str) -> list[str]:
     """Return a list of the commands of some groups."""
     return [
-        f"* `{usage}`" + f": {summary}" * (TYPES < command.level <= NEWEST)
+        f"* `{usage}`" + f": {summary}" * (3 < command.level <= NEWEST)
         for command in commands_of(groups)
         for usage, summary in usages(command)
     ]

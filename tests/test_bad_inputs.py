@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import CURRENT, LEGACY
 from balsadb.kv.rdb.payload import seal, write_length
 from kv.conftest import Fed
@@ -71,7 +71,7 @@ def test_a_compressed_string_is_not_unpacked_beyond_its_bound(claimed):
     assert memory < size // 4
 
 
-@pytest.mark.parametrize("level", [TYPES, NEWEST])
+@pytest.mark.parametrize("level", [3, NEWEST])
 def test_the_compressed_strings_of_a_payload_share_one_bound(level):
     """Bad input 45: a list whose second element is true to its word, and too much with the first."""
     fed = Fed(level)

@@ -129,7 +129,7 @@ _WITH_CODE = {
     "Alias does not exist": "ERR Alias does not exist",
     "Unknown index name": "ERR Unknown index name: no such index",
 }
-"""The errors that a node sends without a code from feature level 6 on. Programs keep seeing the old words."""
+"""The errors that a node sends without a code, and the texts that programs see."""
 
 
 class CommandError(ClientError):

@@ -17,7 +17,6 @@ from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.client.tools.contact import Contact
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.protocol.features import TYPES
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind, HardState
@@ -430,7 +429,7 @@ def test_inspect_prints_keys_and_values_of_committed_entries_only(run, node):
 def types(tmp_path):
     """A stopped node with keys of all types in two databases, one of which was emptied before."""
     commands = [
-        [RAISE_LEVEL, b"%d" % TYPES],
+        [RAISE_LEVEL, b"%d" % 3],
         [b"HSET", b"h", b"f", b"v w", b"g\n", b"\xff"],
         [b"MOVE", b"h", b"3"],
         [b"SET", b"gone", b"1"],

@@ -19,8 +19,6 @@ RELEASES = {
 }
 """The commit of each, oldest first."""
 LAST = list(RELEASES)[-1]
-LAST_WITHOUT_FINISH = "0.4.0"
-"""An upgrade from it raises the feature level by itself."""
 
 
 def sources(version: str, target: Path, *also: str) -> Path:

@@ -13,6 +13,7 @@ import pytest
 from rocksdict import Options, Rdict
 
 import installed
+from balsadb.kv.protocol.features import OLDEST_SERVED
 from balsadb.kv.store.databases import keys_among
 from balsadb.kv.store.key_encoding import is_patch
 from balsadb.replica.recovery.appliers import decode_appliers
@@ -109,6 +110,7 @@ def test_a_data_directory_is_served_with_everything_that_was_in_it(fixture, tmp_
             assert node.status().alarms == 0
             do = Client(node)
             await check_keys(do, expected)
+            assert node.replica.machine.level >= OLDEST_SERVED
             index, digest = expected["digest"]
             assert await do("RAFT", "DIGEST", index) == [index, digest.encode()]
 
@@ -197,5 +199,6 @@ def test_a_backup_is_verified_and_restored(fixture, tmp_path):
             if "collections" in expected:
                 await Client(node)("SCRIPT", "LOAD", SCRIPT)  # scripts are in no backup
             await check_keys(Client(node), expected)
+            assert node.replica.machine.level >= OLDEST_SERVED
 
     asyncio.run(scenario())

@@ -14,7 +14,6 @@ from balsadb.errors import CommandError
 from compatibility.make_copies import FIXTURE, KINDS, add, names, read
 from compatibility.recording import Client, serving
 from installed import unpack
-from kit.waiting import until
 
 COLLIDED = {f"collided:{kind}{suffix}" for kind in KINDS for suffix in ("", ":copy")}
 pytestmark = pytest.mark.slow
@@ -35,8 +34,6 @@ def test_collided_keys_are_named_and_deleted_and_the_others_grow_independently(t
             await do.back_up(tmp_path / "damaged.balsa")
             assert not verify(str(tmp_path / "damaged.balsa"), 30, True)
             assert named(capsys) == COLLIDED
-            await do("RAFT", "FINISH")
-            await until(lambda: node.replica.machine.level >= 7)
             await do.checkpoint()
             assert not await asyncio.to_thread(inspect.check, str(data), True)
             assert named(capsys) == COLLIDED

@@ -58,9 +58,6 @@ async def convert(data: Path, expected: dict) -> None:
     async with serving(data, expected["member"]) as node:
         do = Client(node)
         await check(do, expected["answers"])
-        assert node.replica.machine.databases.has_unsettled_index
-        await do("RAFT", "FINISH")
-        await check(do, expected["answers"])
         async with asyncio.timeout(60):
             while node.replica.machine.databases.has_unsettled_index:
                 await check(do, expected["answers"])
@@ -68,7 +65,7 @@ async def convert(data: Path, expected: dict) -> None:
 
 
 @pytest.mark.parametrize("source", ["node.tar.xz", "backup.balsa"])
-def test_the_indexes_of_0_5_0_are_converted_once_the_upgrade_is_finished(source, tmp_path):
+def test_the_indexes_of_0_5_0_are_converted(source, tmp_path):
     file = Path(__file__).parent / "v0.5.0/indexes" / source
     expected = expected_of(file.parent)
     if source == "node.tar.xz":

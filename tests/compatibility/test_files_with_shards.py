@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from balsadb.kv.protocol.features import OLDEST_SERVED
 from balsadb.storage.backup.file import verify_backup, write_backup
 from balsadb.storage.backup.of_directories import join_directories
 from balsadb.storage.backup.restore import restore
@@ -53,6 +54,8 @@ def test_the_data_directories_serve_together(fixture, tmp_path):
 
         assert at_a_shard(HOME, 0, "ACL", "SETUSER", "new") == "OK"
         for shard in shards:
+            status = at_a_shard(shard, 0, "RAFT", "STATUS")
+            assert dict(zip(status[::2], status[1::2], strict=True))["feature_level"] >= OLDEST_SERVED
             assert "new" in at_a_shard(shard, 0, "ACL", "USERS")
         back_up_all(tmp_path / "backup", shards)
     check_backup(tmp_path / "backup", tmp_path / "restored", expected["answers"])

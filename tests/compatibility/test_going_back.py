@@ -1,4 +1,4 @@
-"""A cluster of an earlier release is upgraded, goes back, and is upgraded for good (docs/upgrading.md)."""
+"""A cluster of the last release is upgraded, goes back, and is upgraded for good (docs/upgrading.md)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from balsadb import BlockingClerk
-from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.features import NEWEST, OLDEST_SERVED
 from balsadb.storage.backup.file import verify_backup
 from balsadb.testing import LocalCluster
 from compatibility.releases import LAST, python_of, serve_of, sources
@@ -25,15 +25,12 @@ from e2e.test_backup import balsadb, succeed
 from kit.waiting import wait_until
 from local_proxy import local_proxy
 
-LEVELS = {"0.5.0": 5, "0.6.0": 6, "0.7.0": 7}
-"""The feature level of each release that a cluster can go back to."""
-STATE_VERSIONS = {"0.5.0": 8, "0.6.0": 9, "0.7.0": 10}
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-def release(version, tmp_path_factory):
-    return sources(version, tmp_path_factory.mktemp("release"))
+def release(tmp_path_factory):
+    return sources(LAST, tmp_path_factory.mktemp("release"))
 
 
 def of_release(release, *words):
@@ -85,11 +82,8 @@ def logged(cluster, text, times=1):
     wait_until(lambda: all(log.read_text().count(text) >= times for log in logs), 30, text)
 
 
-@pytest.mark.parametrize(
-    "version",
-    [pytest.param(one, marks=pytest.mark.promise if one == LAST else pytest.mark.long) for one in LEVELS],
-)
-def test_a_cluster_goes_back_whole_until_its_upgrade_is_finished(version, release, tmp_path):
+@pytest.mark.promise
+def test_a_cluster_goes_back_whole_until_its_upgrade_is_finished(release, tmp_path):
     """All the while, today's Clerk and the release's proxy write."""
     counts = {(database, key): 0 for database in range(2) for key in (b"appended", b"proxied")}
     with ExitStack() as stack:
@@ -103,16 +97,16 @@ def test_a_cluster_goes_back_whole_until_its_upgrade_is_finished(version, releas
             exchange(older, newer, let_write)
             logged(newer, "the upgrade is not finished")
             checkpoint(newer)
-            assert state(servers) == (LEVELS[version], False, True)
+            assert state(servers) == (OLDEST_SERVED, False, True)
             for command in "status", "doctor":
                 assert "balsadb upgrade finish" in balsadb(command, "--timeout", 20, *servers).stdout
             with urllib.request.urlopen(f"http://{newer.nodes[1].http_address}/metrics", timeout=30) as page:
-                assert f"\nbalsadb_feature_level {LEVELS[version]}.0\n" in page.read().decode()
+                assert f"\nbalsadb_feature_level {OLDEST_SERVED}.0\n" in page.read().decode()
 
             exchange(newer, older, nodes=[3])
             refused = balsadb("upgrade", "finish", *servers)
             assert refused.returncode
-            assert f"node 3 still runs {version}" in refused.stderr
+            assert f"node 3 still runs {LAST}" in refused.stderr
             for node in 1, 2:
                 assert str(ask(newer, node, "RAFT FINISH")).startswith("TRYAGAIN")
             exchange(newer, older, let_write, nodes=[1, 2])
@@ -130,45 +124,54 @@ def test_a_cluster_goes_back_whole_until_its_upgrade_is_finished(version, releas
         checkpoint(newer)
         newer.stop(1)
         refused = of_release(release, "inspect", newer.nodes[1].data_dir)
-        assert f"reads version {STATE_VERSIONS[version]}" in " ".join(
-            (refused.stdout + refused.stderr).split()
-        )
+        assert "reads version 10" in " ".join((refused.stdout + refused.stderr).split())
 
 
 @pytest.mark.extra
-@pytest.mark.parametrize("version", [LAST])
-def test_a_setting_finishes_the_upgrade_with_the_last_node(version, release, tmp_path):
+def test_a_setting_finishes_the_upgrade_with_the_last_node(release, tmp_path):
     with ExitStack() as stack:
         older = stack.enter_context(LocalCluster(directory=tmp_path, command=serve_of(release)))
         newer = twin(stack, older, **{"auto-finish-upgrades": True})
         for node in older.nodes:
             for one in range(1, node):
-                assert facts(newer, one)[b"feature_level"] == LEVELS[version]
+                assert facts(newer, one)[b"feature_level"] == OLDEST_SERVED
             older.stop(node)
             newer.start(node)
             newer.wait_ready()
         wait_until(lambda: facts(newer, 1)[b"feature_level"] == NEWEST, 60, "the level rises")
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("version", [LAST])
-def test_a_cluster_that_has_never_finished_an_upgrade_keeps_level_5(release, tmp_path):
-    first = serve_of(sources("0.5.0", tmp_path / "first"))
+@pytest.mark.extra
+def test_a_cluster_that_never_finished_the_last_upgrade_rises_with_its_first_new_node(release, tmp_path):
+    counts = {(database, b"appended"): 0 for database in range(2)}
     with ExitStack() as stack:
-        oldest = stack.enter_context(LocalCluster(directory=tmp_path / "data", command=first))
         older = LocalCluster(directory=tmp_path / "data", command=serve_of(release))
         stack.callback(older.close)
+        for node in older.nodes:
+            backup = Path(__file__).parent / "v0.6.0/backup.balsa"
+            assert of_release(release, "restore", backup, *place_of(older, node)).returncode == 0
+        older.start()
+        older.wait_ready()
         newer = twin(stack, older)
-        servers = "--servers", ",".join(oldest.servers)
-        fill(oldest.servers, 0, 1)
-        before = all_data(oldest)
-        for running, other in (oldest, older), (older, newer), (newer, older), (older, newer):
-            exchange(running, other)
-            checkpoint(other)
-            assert state(servers) == (5, False, True)
-        succeed("upgrade", "finish", *servers)
-        assert state(servers) == (NEWEST, True, False)
-        assert all_data(newer) == before
+        servers = "--servers", ",".join(older.servers)
+        before = all_data(older)
+        leader = facts(older, 1)[b"leader"]
+        first, *others = sorted(older.nodes, key=lambda node: node == leader)
+        with appending(older.servers, counts) as let_write:
+            let_write()
+            status = facts(older, leader)
+            assert status[b"feature_level"] == 6
+            exchange(older, newer, nodes=[first])
+            assert facts(older, leader)[b"feature_level"] == OLDEST_SERVED
+            wait_until(lambda: facts(newer, first)[b"first_index"] > status[b"last_index"], 60, "it compacts")
+            succeed("digest", *servers)
+            exchange(older, newer, let_write, nodes=others)
+            assert state(servers) == (OLDEST_SERVED, False, True)
+            exchange(newer, older, let_write)
+            exchange(older, newer, let_write)
+            succeed("upgrade", "finish", *servers)
+            let_write()
+        assert all_data(newer) == before | appended(counts)
         succeed("digest", *servers)
 
 
@@ -178,19 +181,18 @@ def place_of(cluster, node):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("version", LEVELS)
-def test_the_release_reads_files_that_name_ancestors(version, release, tmp_path):
+def test_the_release_reads_files_that_name_ancestors(release, tmp_path):
     with ExitStack() as stack:
         newer = stack.enter_context(closing(LocalCluster(directory=tmp_path / "data")))
         servers = "--servers", ",".join(newer.servers)
         for node in newer.nodes:
-            succeed("restore", Path(__file__).parent / f"v{version}/backup.balsa", *place_of(newer, node))
+            succeed("restore", Path(__file__).parent / f"v{LAST}/backup.balsa", *place_of(newer, node))
         newer.start()
         newer.wait_ready()
         older = LocalCluster(directory=tmp_path / "data", command=serve_of(release))
         stack.callback(older.close)
         assert lineage(newer.servers[0])[1]
-        assert state(servers) == (LEVELS[version], False, True)
+        assert state(servers) == (OLDEST_SERVED, False, True)
         before = all_data(newer)
         exchange(newer, older, nodes=[3])  # it finds the ancestors in its log
         checkpoint(newer)
@@ -230,8 +232,7 @@ def send_snapshot(leading, lagging, node):
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("version", LEVELS)
-def test_shards_an_index_a_snapshot_and_a_backup_go_back_too(version, release, tmp_path):
+def test_shards_an_index_a_snapshot_and_a_backup_go_back_too(release, tmp_path):
     counts = {(database, b"appended"): 0 for database in range(2)}
     field = "$.total", "AS", "total", "NUMERIC"
     search = "FT.SEARCH", "orders", "@total:[5 7]", "NOCONTENT", "SORTBY", "total"
@@ -252,7 +253,7 @@ def test_shards_an_index_a_snapshot_and_a_backup_go_back_too(version, release, t
                 clerk.execute("JSON.SET", f"order:{number}", "$", json.dumps({"total": number}))
             for newer in newers:
                 checkpoint(newer)
-            assert state(servers) == (LEVELS[version], False, True)
+            assert state(servers) == (OLDEST_SERVED, False, True)
         before = all_data(*newers)
         succeed("backup", tmp_path / "file", *servers)
         with appending(home.servers, counts) as let_write:

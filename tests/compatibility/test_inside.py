@@ -1,4 +1,4 @@
-"""What a release accepted inside MULTI or in a script is still accepted there."""
+"""What the last release accepted inside MULTI or in a script is still accepted there."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 import redis
 
 from balsadb.testing import LocalCluster
-from compatibility.releases import RELEASES, serve_of, sources
+from compatibility.releases import LAST, serve_of, sources
 
 pytestmark = pytest.mark.long
 
@@ -20,7 +20,7 @@ def connect(cluster: LocalCluster) -> closing[redis.Connection]:
     host, _, port = cluster.servers[0].rpartition(":")
     connection = redis.Connection(host=host, port=int(port), socket_timeout=60, protocol=2)
     connection.close = connection.disconnect
-    ask(connection, "SADD", "set", 1)  # waits until the new cluster has its feature level
+    ask(connection, "SADD", "set", 1)
     return closing(connection)
 
 
@@ -60,7 +60,7 @@ def accepted(connection: redis.Connection, calls: list[list[bytes]]) -> set[tupl
     return found
 
 
-@pytest.mark.parametrize("version", RELEASES)
+@pytest.mark.parametrize("version", [LAST])
 def test_all_commands_of_a_release(version, tmp_path):
     release = sources(version, tmp_path)
     with LocalCluster(1, command=serve_of(release)) as cluster, connect(cluster) as older:

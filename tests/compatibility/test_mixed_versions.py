@@ -1,4 +1,4 @@
-"""An operator sees a half-finished upgrade, although 0.4.0 reports its version as 0.3.0."""
+"""An operator sees a half-finished upgrade."""
 
 from __future__ import annotations
 
@@ -43,14 +43,11 @@ def versions_on_the_dashboard(address: str) -> list[str]:
     raise AssertionError("the stream has ended")
 
 
-@pytest.mark.parametrize(
-    ("old", "new"), [(LAST, __version__), ("0.4.0", __version__), ("0.3.0", __version__), ("0.3.0", "0.4.0")]
-)
-def test_a_half_finished_upgrade_is_seen(old, new, tmp_path):
-    command = None if new == __version__ else serve_of(sources(new, tmp_path / new))
+def test_a_half_finished_upgrade_is_seen(tmp_path):
+    old, new = LAST, __version__
     with (
         LocalCluster(directory=tmp_path, command=serve_of(sources(old, tmp_path / old))) as older,
-        closing(LocalCluster(directory=tmp_path, command=command)) as newer,
+        closing(LocalCluster(directory=tmp_path)) as newer,
     ):
         older.stop(1)
         newer.start(1)
@@ -58,5 +55,4 @@ def test_a_half_finished_upgrade_is_seen(old, new, tmp_path):
         assert f"the nodes run different versions: {old}, {new}" in " ".join(balsadb(older, "doctor").split())
         rows = json.loads(balsadb(older, "status", "--json"))["servers"]
         assert {row["id"]: row["version"] for row in rows} == {1: new, 2: old, 3: old}
-        if command is None:
-            assert versions_on_the_dashboard(newer.nodes[1].http_address) == [new, old, old]
+        assert versions_on_the_dashboard(newer.nodes[1].http_address) == [new, old, old]

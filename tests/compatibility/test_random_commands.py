@@ -11,7 +11,7 @@ from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
 from balsadb.sim.commands import CommandGenerator
 from balsadb.testing import LocalCluster
-from compatibility.releases import LAST, LAST_WITHOUT_FINISH, serve_of, sources
+from compatibility.releases import LAST, serve_of, sources
 from e2e.load import Connection
 
 PIPELINE = 20
@@ -37,10 +37,6 @@ def draw(generator: CommandGenerator, rng: random.Random) -> list[list[bytes]]:
     [
         pytest.param(LAST, 60, marks=[pytest.mark.oracle, pytest.mark.extra]),
         pytest.param(LAST, 1_500, marks=pytest.mark.long),
-        pytest.param("0.6.0", 1_500, marks=pytest.mark.long),
-        pytest.param("0.5.0", 1_500, marks=pytest.mark.long),
-        pytest.param(LAST_WITHOUT_FINISH, 60, marks=pytest.mark.extra),
-        pytest.param(LAST_WITHOUT_FINISH, 1_500, marks=pytest.mark.long),
     ],
 )
 def test_their_checksums_and_digests_are_equal(version, pipelines, tmp_path, tmp_path_factory):

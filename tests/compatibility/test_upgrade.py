@@ -1,4 +1,4 @@
-"""A cluster of each release is upgraded node by node while clients write and read (docs/upgrading.md).
+"""A cluster of the last release is upgraded node by node while clients write and read (docs/upgrading.md).
 
 With BALSADB_UPGRADE_SECONDS they do so for that much longer before and after each node's turn.
 """
@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import re
 import subprocess
 import sys
 import threading
@@ -15,40 +14,24 @@ import time
 from contextlib import closing
 from pathlib import Path
 
-import hiredis
 import pytest
 
 from balsadb import Clerk
 from balsadb.testing import LocalCluster
-from compatibility.releases import LAST, LAST_WITHOUT_FINISH, RELEASES, serve_of, sources
+from compatibility.releases import LAST, serve_of, sources
 from e2e.load import Appender, Connection, expected
 from installed import unpack
 from kit.waiting import wait_until
 
-CALLS_ITSELF = {"0.4.0": "0.3.0"}
-FIRST = "0.1.0"
-TIERS = {LAST_WITHOUT_FINISH: pytest.mark.extra, LAST: pytest.mark.promise}
-"""The upgrades that CI runs."""
 SECONDS = float(os.environ.get("BALSADB_UPGRADE_SECONDS", "0"))
 APPENDS = 20
 """What each client gets done, at least, before and after a node's turn."""
-NEW = {
-    "HSET hash field value": 1,
-    "LPUSH list a b": 2,
-    "SADD set a b": 2,
-    "ZADD sorted-set 1 a": 1,
-    "XADD stream 1-1 field value": b"1-1",
-    "PUBLISH news hello": 0,
-    "EVAL return(redis.call('LLEN',KEYS[1])) 1 list": 2,
-}
-"""Commands that the first release does not know, with the answers of today."""
-HELD_BACK = re.compile(r"TRYAGAIN node (\d) runs an older version")
 
 
 @pytest.fixture
-def release(version, tmp_path_factory) -> Path:
-    """Return the sources of the release."""
-    return sources(version, tmp_path_factory.mktemp("release"))
+def release(tmp_path_factory) -> Path:
+    """Return the sources of the last release."""
+    return sources(LAST, tmp_path_factory.mktemp("release"))
 
 
 def ask(cluster: LocalCluster, node: int, command: str):
@@ -78,7 +61,7 @@ def let_write(appenders: list[Appender]) -> None:
     )
 
 
-def upgrade(older: LocalCluster, newer: LocalCluster, version: str) -> list[Appender]:
+def upgrade(older: LocalCluster, newer: LocalCluster) -> list[Appender]:
     """Exchange the program of each node, while clients of the other two go on; return those."""
     appenders: list[Appender] = []
     for node in older.nodes:
@@ -95,10 +78,6 @@ def upgrade(older: LocalCluster, newer: LocalCluster, version: str) -> list[Appe
             older.stop(node)
             newer.start(node)
             newer.wait_ready()
-            if version == FIRST or node == len(older.nodes):
-                check_new_commands(newer, node)
-            if version == "0.4.0":
-                check_sessions(newer, node)
             let_write(some)
         finally:
             stop.set()
@@ -108,44 +87,11 @@ def upgrade(older: LocalCluster, newer: LocalCluster, version: str) -> list[Appe
     return appenders
 
 
-def check_new_commands(cluster: LocalCluster, node: int) -> None:
-    """Nodes are upgraded in their order. Those behind `node` hold the new commands back."""
-    for command, answer in NEW.items():
-        if node < len(cluster.nodes):
-            refusal = ask(cluster, node, command)
-            assert isinstance(refusal, hiredis.ReplyError)
-            named = HELD_BACK.match(str(refusal))
-            assert named, refusal
-            assert int(named[1]) > node
-        else:
-            wait_until(lambda: not is_held_back(cluster, node), 10, "the nodes agree on the new commands")
-            assert ask(cluster, node, command) == answer
-
-
-def check_sessions(cluster: LocalCluster, node: int) -> None:
-    """A user without permissions can open a session only once the last node is upgraded."""
-    assert ask(cluster, node, "ACL SETUSER nobody on nopass") == b"OK"
-    with closing(Connection(cluster.nodes[node].client_address)) as connection:
-        assert connection.call(b"AUTH", b"nobody", b"any") == b"OK"
-
-        def is_refused() -> bool:
-            return "NOPERM" in str(connection.call(b"SESSION", b"OPEN", b"nonce", b"60000"))
-
-        if node < len(cluster.nodes):
-            assert is_refused()
-        else:
-            wait_until(lambda: not is_refused(), 10, "the cluster is at level 5")
-
-
-def is_held_back(cluster: LocalCluster, node: int) -> bool:
-    return "TRYAGAIN" in str(ask(cluster, node, "HLEN hash"))
-
-
-async def play(older: LocalCluster, newer: LocalCluster, version: str) -> None:
+async def play(older: LocalCluster, newer: LocalCluster) -> None:
     stop = threading.Event()
     clerks = [asyncio.create_task(work(older.servers, number, stop)) for number in range(4)]
     try:
-        appenders = await asyncio.to_thread(upgrade, older, newer, version)
+        appenders = await asyncio.to_thread(upgrade, older, newer)
     finally:
         stop.set()
     done = await asyncio.gather(*clerks)
@@ -167,30 +113,20 @@ async def play(older: LocalCluster, newer: LocalCluster, version: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(120 + 12 * SECONDS)
-@pytest.mark.parametrize(
-    "version", [pytest.param(one, marks=TIERS.get(one, pytest.mark.long)) for one in RELEASES]
-)
-def test_a_cluster_is_upgraded_node_by_node_while_clients_write(version, release, tmp_path):
+@pytest.mark.promise
+def test_a_cluster_is_upgraded_node_by_node_while_clients_write(release, tmp_path):
     with (
         LocalCluster(directory=tmp_path, command=serve_of(release)) as older,
         closing(LocalCluster(directory=tmp_path)) as newer,
     ):
-        assert (
-            f"event=started version={CALLS_ITSELF.get(version, version)} "
-            in older.nodes[1].log_path.read_text()
-        )
-        if version == FIRST:
-            assert "unknown command" in str(ask(older, 1, "HSET hash field value"))
-        asyncio.run(play(older, newer, version))
+        assert f"event=started version={LAST} " in older.nodes[1].log_path.read_text()
+        asyncio.run(play(older, newer))
         index, digest = ask(newer, 1, "RAFT DIGEST")
         for node in (2, 3):
             assert ask(newer, node, f"RAFT DIGEST {index}") == [index, digest]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "version", [pytest.param(one, marks=() if one in TIERS else pytest.mark.extra) for one in RELEASES]
-)
 def test_the_release_opens_what_this_version_has_written_beside_it(release, tmp_path):
     """Until all members are upgraded, a node can go back with its log and its state."""
     with (
@@ -214,7 +150,6 @@ def test_the_release_opens_what_this_version_has_written_beside_it(release, tmp_
 
 
 @pytest.mark.extra
-@pytest.mark.parametrize("version", [LAST])
 @pytest.mark.parametrize("has_secret", [False, True])
 def test_nodes_with_a_password_meet_those_of_the_last_release(release, tmp_path, has_secret):
     (secret := tmp_path / "secret").write_text("s" * 64)
@@ -229,14 +164,8 @@ def test_nodes_with_a_password_meet_those_of_the_last_release(release, tmp_path,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("version", "later", "state", "records"),
-    [("0.4.0", "v0.5.0", 7, 4), ("0.6.0", "v0.7.0", 9, 6), ("0.7.0", "level-8", 10, 7)],
-)
-def test_the_release_refuses_the_data_and_the_backup_of_the_next_level(
-    release, later, state, records, tmp_path
-):
-    fixture = Path(__file__).parent / later
+def test_the_release_refuses_the_data_and_the_backup_of_the_next_level(release, tmp_path):
+    fixture, state, records = Path(__file__).parent / "level-8", 10, 7
     unpack(fixture / "node.tar.xz", tmp_path)
     start = f"import sys; sys.path.insert(0, {str(release)!r}); from balsadb.cli.main import main; main()"
     for words, said in (

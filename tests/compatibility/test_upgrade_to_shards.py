@@ -1,4 +1,4 @@
-"""Clusters of earlier releases are upgraded under load: some are split afterwards, some have shards."""
+"""Clusters of the last release are upgraded under load: some are split afterwards, some have shards."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def upgrade(older: LocalCluster, newer: LocalCluster, let_write: Callable[[], No
 
 @pytest.mark.slow
 @pytest.mark.long
-@pytest.mark.parametrize("version", ["0.4.0", LAST])
+@pytest.mark.parametrize("version", [LAST])
 def test_a_cluster_is_upgraded_split_backed_up_and_restored_with_equal_data(version, tmp_path):
     counts = {(database, b"appended"): 0 for database in range(3)}
     with ExitStack() as stack:

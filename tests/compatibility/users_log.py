@@ -17,8 +17,8 @@ import sys
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.permissions import NAMES
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.batch_types import Caller
+from kv.old_batches import encode_batch
 
 SEEDS = range(12)
 ENTRIES = 400

@@ -23,6 +23,7 @@ import re
 
 import pytest
 
+from compatibility.releases import LAST
 from deploy.chart import CHART, parent_chart
 from deploy.kubernetes import cert_manager
 from deploy.kubernetes.cluster import PAGE, SECONDS, Cluster
@@ -39,17 +40,15 @@ def make_cluster(tmp_path):
 
 
 def test_a_cluster_is_upgraded_resized_and_repaired_under_load(make_cluster):
-    cluster = make_cluster(old="0.3.0")
+    cluster = make_cluster(old=LAST)
     run, directory = cluster.run, cluster.directory
     cluster.make_secret()
-    run(
-        f"cd {directory}; sed -i 's/ image: .*/ image: old/' release/deploy/kubernetes/statefulset.yaml\n"
-        "kubectl apply -f release/deploy/kubernetes"
-    )
+    run(f"helm install balsadb {directory}/release/deploy/helm/balsadb --set image=old")
     assert cluster.wait_for(3, "old") == [1, 2, 3]
+    with pytest.raises(AssertionError, match="set fullnameOverride=balsadb to keep them"):
+        cluster.upgrade("nameOverride=db")
     with cluster.load():
-        run("kubectl delete statefulset balsadb --cascade=orphan")
-        run(f"helm install balsadb {CHART} --set image=new --take-ownership --server-side=false")
+        cluster.upgrade("image=new")
         assert cluster.wait_for(3) == [1, 2, 3]
         cluster.upgrade("replicas=5")
         assert sorted(cluster.wait_for(5)) == [1, 2, 3, 4, 5]
@@ -123,18 +122,6 @@ def test_a_cluster_with_tls_is_installed_backed_up_restored_and_used_through_the
     )
     (log,) = cluster.directory.glob("shop-*.log")
     assert cluster.written in log.read_text().splitlines()
-
-
-def test_a_release_of_the_first_chart_is_upgraded_in_place_with_its_values(make_cluster):
-    cluster = make_cluster(old="0.4.0")
-    cluster.make_secret()
-    cluster.run(f"helm install balsadb {cluster.directory}/release/deploy/helm/balsadb --set image=old")
-    assert cluster.wait_for(3, "old") == [1, 2, 3]
-    with pytest.raises(AssertionError, match="set fullnameOverride=balsadb to keep them"):
-        cluster.upgrade("nameOverride=db")
-    with cluster.load():
-        cluster.upgrade("image=new")
-        assert cluster.wait_for(3) == [1, 2, 3]
 
 
 def test_an_upgrade_repairs_a_mistyped_image_on_ipv6_and_commands_in_a_pod_need_no_flags(make_cluster):

@@ -12,10 +12,10 @@ import msgspec
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.table import COMMANDS, Kind
-from balsadb.kv.protocol.batch import FORMAT_VERSION, PLAIN_VERSION, UnknownFormat, decode_batch, encode_batch
+from balsadb.kv.protocol.batch import FORMAT_VERSION, UnknownFormat, decode_batch
 from balsadb.kv.protocol.batch_types import Caller, CallerBatch, SelectedBatch
-from balsadb.kv.protocol.features import TYPES
 from fuzz.kit import SEPARATOR, Target
+from kv.old_batches import encode_batch
 
 MEMBERS = (1, 2)
 PAYLOADS_MAX = 6
@@ -28,7 +28,7 @@ def target(data: bytes) -> str:
     machines = StateMachine(MEMBERS), StateMachine(MEMBERS)
     ran = malformed = 0
     for index, part in enumerate(data.split(SEPARATOR)[:PAYLOADS_MAX], 1):
-        version = FORMAT_VERSION if part[:1] == _FIVE else PLAIN_VERSION
+        version = FORMAT_VERSION if part[:1] == _FIVE else 1
         payload = part if part[:1] > b"\xf0" else bytes([version]) + part
         try:
             batch = decode_batch(payload)
@@ -36,7 +36,7 @@ def target(data: bytes) -> str:
             return "unknown version"
         if batch is not None:
             askers = batch.askers if isinstance(batch, CallerBatch | SelectedBatch) else []
-            level = TYPES if isinstance(batch, SelectedBatch) else 0
+            level = 3 if isinstance(batch, SelectedBatch) else 0
             encoded = encode_batch(batch.node, batch.boot, batch.sequence, batch.commands, askers, level)
             again = decode_batch(encoded)
             if askers or not isinstance(batch, CallerBatch):

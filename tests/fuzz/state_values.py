@@ -11,7 +11,6 @@ from balsadb.kv.state.session_record import NOT_KEPT, CommandRecord
 from balsadb.kv.state.sessions import Session, decode_session
 from balsadb.kv.store.metadata import (
     STATE_VERSION,
-    STATE_VERSION_WITHOUT_USERS,
     StateMetadata,
     decode_metadata,
     encode_metadata,
@@ -25,7 +24,7 @@ def _metadata(data: bytes) -> str:
         found = decode_metadata(data)
     except LocalFault:
         return "metadata refused"
-    assert STATE_VERSION_WITHOUT_USERS <= found.version <= STATE_VERSION
+    assert 3 <= found.version <= STATE_VERSION
     assert decode_metadata(encode_metadata(found)) == found
     return "metadata taken"
 

@@ -13,7 +13,7 @@ import pytest
 
 from balsadb.errors import DataError, LocalFault, ProtocolError
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.batch import FORMAT_VERSION, PLAIN_VERSION, decode_batch, encode_batch
+from balsadb.kv.protocol.batch import FORMAT_VERSION, decode_batch
 from balsadb.kv.state.sessions import decode_session
 from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata, decode_metadata, encode_metadata
 from balsadb.raft.configuration import decode_configuration, encode_configuration
@@ -23,6 +23,7 @@ from balsadb.storage.io.files import OsFiles
 from balsadb.storage.state.transfer import Incoming
 from balsadb.wire.transfer import Chunk, Offer, StateFile
 from fuzz.backup_files import _made, read
+from kv.old_batches import encode_batch
 
 DEEP = b"\x91" * 5_000 + b"\x90"
 """Arrays inside one another, where a decoder skips what a later version may have added."""
@@ -40,13 +41,13 @@ def test_a_batch_with_a_field_more_is_no_batch():
     """Rule S4: what its format does not say means nothing, to every replica."""
     sound = encode_batch(1, 1, 1, [[b"SET", b"a", b"1"]])[1:]
     for more in (DEEP, b"\x01"):
-        assert decode_batch(bytes([PLAIN_VERSION]) + with_one_more(sound, more)) is None
+        assert decode_batch(b"\x01" + with_one_more(sound, more)) is None
         assert decode_batch(bytes([FORMAT_VERSION]) + with_one_more(sound, more)) is None
 
 
 def test_an_entry_with_such_a_batch_stops_no_replica():
     """Rule S4: it would stop at every start, and with it all the others."""
-    payload = bytes([PLAIN_VERSION]) + with_one_more(encode_batch(1, 1, 1, [[b"SET", b"a", b"1"]])[1:])
+    payload = b"\x01" + with_one_more(encode_batch(1, 1, 1, [[b"SET", b"a", b"1"]])[1:])
     machine = StateMachine((1, 2))
     assert not machine.apply_commands(1, 1, 1, payload).ran
     assert machine.alarms == 1

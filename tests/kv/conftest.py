@@ -10,9 +10,8 @@ import pytest
 
 from balsadb.kv.apply.machine import SEQUENCE_GAP, Outcome, StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL, raise_level
-from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.batch_types import Caller
-from balsadb.kv.protocol.features import NEWEST, ROBUST
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import (
     ByProtocol,
     ErrorReply,
@@ -27,6 +26,7 @@ from balsadb.kv.store.checkpoint import Checkpoint
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.types.btree import Tree
 from cycles import no_cycles
+from kv.old_batches import encode_batch
 
 
 def plain(reply: Reply) -> Any:
@@ -60,7 +60,7 @@ def words(command: str | Sequence[bytes]) -> list[bytes]:
 def at_level(machine: StateMachine, level: int = NEWEST) -> StateMachine:
     """Put an empty machine at a feature level, without spending a log entry on it."""
     raise_level(machine._space, [RAISE_LEVEL, b"%d" % level])
-    if level >= ROBUST:
+    if level >= 4:
         machine.databases.unmeasured = None  # as after a new cluster's RAFT.MEASURE
     if getattr(machine.features, "pruned_expiry_index", False):
         machine.databases.unpruned = None

@@ -55,7 +55,6 @@ class Rig:
             store_id=STORE,
             client_address=f"c:{node_id}",
         )
-        self.replica.levels.clear()  # or a leader would write an entry about them
         self.now_ms = 0
         self.wall_ms = WALL_MS
         self.writing: WriteBatch | None = None

@@ -200,13 +200,6 @@ def test_a_machine_at_which_one_node_has_resigned_gets_no_leader_of_any_shard():
     assert model.counts == [2, 2, 0]
 
 
-def test_nothing_moves_beside_a_node_of_an_old_release():
-    model = Model(FOUR, "aaaa")
-    model.faults["c:1"] = lambda report: replace(report, standing=None)
-    model.run(120)
-    assert model.orders == 0
-
-
 @pytest.mark.parametrize("places", [["abc"], ["aaa", "aaa"], ["abc", "def"], ["a", "a", "b"]])
 def test_nobody_is_asked_if_there_is_no_choice(places):
     model = Model(places, [machines[0] for machines in places])

@@ -2,7 +2,6 @@
 
 import pytest
 
-from balsadb.kv.protocol.features import LEVEL_8, SOUND
 from balsadb.kv.protocol.shard_map import Shard, ShardMap
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS, FLAG_NAMES
 from balsadb.kv.state.ownership import Ownership
@@ -26,7 +25,7 @@ def lead(fed: Fed, flags: str = "") -> str:
     ).decode()
 
 
-@pytest.mark.parametrize("level", [SOUND, LEVEL_8])
+@pytest.mark.parametrize("level", [7, 8])
 @pytest.mark.parametrize("kept", ["", "maxmemory 5000", "maxmemory-db1 900 read-leases yes"])
 def test_removed_flags_return_to_their_defaults(level, kept):
     fed, flags = Fed(level), "maxmemory 5000 maxmemory-db1 900 maxmemory-policy allkeys-lru read-leases yes"
@@ -36,7 +35,7 @@ def test_removed_flags_return_to_their_defaults(level, kept):
 
 
 def test_config_set_outlasts_the_removal_of_other_flags():
-    fed = Fed(LEVEL_8)
+    fed = Fed(8)
     fed.do(b"CONFIG.SET maxmemory-db2 700".split())
     assert lead(fed) == "maxmemory-db2 700"
     lead(fed, CACHE)
@@ -46,7 +45,7 @@ def test_config_set_outlasts_the_removal_of_other_flags():
 
 
 def test_an_upgrade_records_the_names_without_applying_the_flags_again():
-    fed = Fed(SOUND)
+    fed = Fed(7)
     lead(fed, CACHE)
     fed.do(b"CONFIG.SET maxmemory 7000".split())
     fed.do(b"RAFT.LEVEL 8".split())
@@ -55,7 +54,7 @@ def test_an_upgrade_records_the_names_without_applying_the_flags_again():
 
 
 def test_a_new_shard_keeps_the_inherited_limits_unless_its_own_flags_are_removed():
-    fed, shard = Fed(LEVEL_8), Shard("cache", 9, (1,))
+    fed, shard = Fed(8), Shard("cache", 9, (1,))
     lead(fed, CACHE)
     shards = ShardMap("family", shard.key, (Shard("home", 0, tuple(range(16))), shard))
     fed.machine._space.change_state(shards=Ownership(shards))

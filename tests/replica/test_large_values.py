@@ -12,9 +12,7 @@ from contextlib import contextmanager
 import pytest
 
 from balsadb.kv.apply import execution
-from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.errors import TOO_MUCH, reply_too_long
-from balsadb.kv.protocol.features import AGREED
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.replica.reads import runner
@@ -54,7 +52,6 @@ def on_disk(*fill: bytes, then: tuple[bytes, ...] = (), events: bytes = b"") -> 
     """Return a lone leader that has run a command for each key, and has none of them in memory."""
     rig = Rig(1, (1,), prefetch_bytes_max=ROOM)
     rig.lead()
-    write(rig, *([RAISE_LEVEL, b"%d" % level] for level in AGREED))
     if events:
         assert write(rig, [b"CONFIG.EVENTS", events]) == [OK]
     write(rig, *([fill[0], key, *fill[1:]] for key in KEYS))

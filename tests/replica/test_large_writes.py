@@ -6,10 +6,9 @@ import pytest
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.runners import LOGGED
-from balsadb.kv.commands.options import OPTIONS_MAX
 from balsadb.kv.protocol.batch import SEQUENCE_GAP, encode_batch
-from balsadb.kv.protocol.features import NEWEST, ROBUST, TRANSPARENT, TYPES
-from balsadb.kv.protocol.limits import LEGACY, Limits
+from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK
 from balsadb.kv.state.parts import ABANDON, PART, WHOLE, split
 from balsadb.kv.store.metadata import decode_metadata
@@ -93,9 +92,8 @@ def test_one_that_makes_no_progress_is_certainly_not_applied_and_leaves_nothing(
     assert rig.do([b"SET", b"k", VALUE]) == [OK]
 
 
-@pytest.mark.parametrize(("level", "left"), [(ROBUST, [(1, 2)]), (TRANSPARENT, [])])
-def test_the_leader_deletes_parts_to_which_their_origin_adds_no_more(level, left):
-    rig = SizesRig(level=level)
+def test_the_leader_deletes_parts_to_which_their_origin_adds_no_more():
+    rig = SizesRig()
     for number in range(2):
         rig.do(f"RAFT.PART {number} data")
         rig.tick()
@@ -103,7 +101,7 @@ def test_the_leader_deletes_parts_to_which_their_origin_adds_no_more(level, left
         rig.tick()
     assert parts_of(rig) == [(1, 2)]
     rig.tick(3)
-    assert parts_of(rig) == left
+    assert parts_of(rig) == []
 
 
 def test_parts_are_kept_while_other_batches_of_their_origin_are_applied():
@@ -168,13 +166,6 @@ def test_no_write_overtakes_one_that_has_waited_for_a_feature_level():
     rig.tick(20)
     assert rig.machine.read(b"LRANGE list 0 -1".split()) == [b"first", b"second"]
     assert rig.machine.read(b"LRANGE large 0 -1".split()) == [VALUE, b"small"]
-
-
-def test_older_members_get_no_command_beyond_their_limits():
-    rig = SizesRig(level=TYPES)
-    assert b"runs an older version" in rig.do([b"RPUSH", b"l", bytes(LEGACY.value_bytes + 1)])[0].text
-    assert b"runs an older version" in rig.do([b"SET", b"k", b"v", *[b"NX"] * OPTIONS_MAX])[0].text
-    assert rig.do([b"RPUSH", b"l", bytes(LEGACY.value_bytes), b"x"]) == [2]
 
 
 @pytest.mark.parametrize("part_bytes", [1, 17, 40, 100, 10_000])

@@ -3,7 +3,7 @@
 import pytest
 
 from balsadb.kv.apply.pruning import QUIET_MS, SPARE_ENTRIES
-from balsadb.kv.protocol.features import NEWEST, SOUND, TRANSPARENT
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.state.faults import EXPIRY_PAUSE_MS
 from balsadb.replica.messages import ApplyReport
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
@@ -67,14 +67,6 @@ def test_a_follower_reports_its_clients():
     said = [one.is_idle for one in rig.sent if isinstance(one, ApplyReport)]
     assert False in said
     assert said[-1]
-
-
-def test_a_long_step_of_level_5_is_followed_by_a_long_pause():
-    rig = building(800, 1, TRANSPARENT)
-    serve(rig, 10)
-    assert indexed(rig) == 512
-    serve(rig, 10)
-    assert indexed(rig) == 768
 
 
 def test_a_job_rests_after_a_verdict_has_skipped_its_step():
@@ -223,7 +215,7 @@ def test_an_exact_expiry_index_is_not_pruned():
 
 @pytest.mark.slow
 def test_stale_entries_of_level_7_are_pruned_after_the_upgrade():
-    rig = Leader(level=SOUND, checkpoint_keys_max=4_000)
+    rig = Leader(level=7, checkpoint_keys_max=4_000)
     rig.do(*[line for number in range(2_000) for line in ("SET k v", f"EXPIRE k {1_000 + number}")])
     settle(rig)
     assert (expiry_entries(rig), rig.checkpoints) == (2_000, [])

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import astuple
 
 from balsadb.errors import InvariantError
-from balsadb.kv.protocol.batch import decode_batch, encode_batch
-from balsadb.kv.protocol.features import LENIENT, NEWEST, ROBUST, TRANSPARENT, TYPES
-from balsadb.kv.store.metadata import version_of
+from balsadb.kv.protocol.batch import decode_batch
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.requests.refusals import NOT_APPLIED, UNKNOWN
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.replica.writes.proposals import Proposals
-from replica.rig import Rig
 
 BOOT = 3
 
@@ -86,11 +84,9 @@ def test_while_a_payload_is_under_way_few_commands_collect_and_many_do_not(node,
     assert sequences(node) == [1, 2]
 
 
-@pytest.mark.parametrize(("level", "first"), [(TRANSPARENT, [(0, 2, 1), (2, 2, 1)]), (LENIENT, [(0, 4, 1)])])
-def test_only_adjacent_requests_of_default_in_one_database_share_a_range(node, proposals, level, first):
+def test_only_adjacent_requests_of_default_in_one_database_share_a_range(node, proposals):
     one = b"default", 0, 1
     named = b"app", 7, 2
-    proposals.level = level
     for asker in one, one, None, one, (b"default", 0, 2), named, named:
         request = write("a", "b")
         request.asker = asker
@@ -99,7 +95,7 @@ def test_only_adjacent_requests_of_default_in_one_database_share_a_range(node, p
     ranges = [
         (caller.start, caller.count, caller.database) for caller in decode_batch(node.proposed[0][0]).askers
     ]
-    assert ranges == [*first, (6, 2, 1), (8, 2, 2), (10, 2, 2), (12, 2, 2)]
+    assert ranges == [(0, 4, 1), (6, 2, 1), (8, 2, 2), (10, 2, 2), (12, 2, 2)]
 
 
 def test_two_clients_alone_do_not_wait_for_each_other(node, proposals):
@@ -281,66 +277,5 @@ def test_local_slots_stand_at_their_place_in_the_whole_batch(node, proposals):
     payload = node.proposed[0][0]
     found = proposals.find(payload)
     assert found.reads == [(2, [b"GET", b"x"]), (3, [b"GET", b"y"])]
-    assert found.batch == decode_batch(payload)
+    assert astuple(decode_batch(payload)) == (*astuple(found.batch), [])
     assert proposals.find(payload + b"x") is None
-
-
-def test_a_new_kind_of_command_waits_until_the_log_says_that_all_members_know_it():
-    """The leader's note of that may have to wait itself, and must not be forgotten meanwhile."""
-    rig = Rig(1, (1,), level=0, window_bytes_max=1)
-    rig.lead()
-    rig.prompt = False
-    rig.submit("a")
-    rig.replica.levels[1] = NEWEST
-    rig.tick(3)
-    push = Request(ConnectionOrder(), RequestKind.WRITE, [[b"RPUSH", b"q", b"x"]], [], 1, 3)
-    rig.replica.submit(push)
-    rig.turn()
-    levels = []
-    while push.replies is None:
-        levels.append(rig.machine.level)
-        rig.persist()
-        rig.turn()
-    assert (levels[0], rig.machine.level, push.replies) == (0, NEWEST, [1])
-
-
-def test_a_cluster_goes_to_the_highest_level_that_all_members_know():
-    rig = Rig(1, (1,), level=0)
-    rig.lead()
-    for known, level, state_version in (
-        (2, 0, 3),
-        (TYPES, TYPES, 6),
-        (ROBUST, ROBUST, 7),
-        (NEWEST + 1, NEWEST, 11),
-    ):
-        rig.replica.levels[1] = known
-        push = Request(ConnectionOrder(), RequestKind.WRITE, [[b"RPUSH", b"%d" % known, b"x"]], [], 1, 3)
-        rig.replica.submit(push)
-        rig.tick(3)
-        assert (rig.machine.level, push.replies == [1]) == (level, level > 0)
-        assert encode_batch(1, 1, 1, [], level=rig.replica.queues.proposals.level)[0] == max(level, 1)
-        assert version_of(b"", rig.machine.level) == state_version
-
-
-def test_a_node_that_stops_answers_commands_that_wait_until_all_members_know_them():
-    rig = Rig(1, (1,), window_bytes_max=1)
-    rig.lead()
-    rig.prompt = False
-    rig.submit("a")
-    rig.replica.levels[1] = NEWEST
-    push = Request(ConnectionOrder(), RequestKind.WRITE, [[b"RPUSH", b"q", b"x"]], [], 1, 3)
-    rig.replica.submit(push)
-    rig.turn()
-    assert push.replies is None
-    assert push in rig.replica.stop()
-    assert push.replies == [NOT_APPLIED]
-
-
-def test_a_new_kind_of_command_is_refused_while_a_member_may_not_know_it():
-    rig = Rig(1, (1,), level=0)
-    rig.lead()
-    push = Request(ConnectionOrder(), RequestKind.WRITE, [[b"RPUSH", b"q", b"x"]], [], 1, 3)
-    rig.replica.submit(push)
-    rig.turn()
-    [refusal] = push.replies
-    assert refusal.text.startswith(b"TRYAGAIN node 1 runs an older version")

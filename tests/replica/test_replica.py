@@ -19,6 +19,7 @@ from balsadb.raft.types import Configuration, EntryKind, HardState
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
+from kv.conftest import at_level
 from replica.rig import BOOT, Rig
 
 VOTERS = (1, 2, 3)
@@ -28,7 +29,7 @@ VOTERS = (1, 2, 3)
 def replica():
     node = Node(2, Configuration(voters=VOTERS), Recovered(), Options(), random.Random(0), 0)
     options = ReplicaOptions(stale_read_ms=300, queued_bytes_max=1_000)
-    return Replica(node, StateMachine(VOTERS), 1, options, store_id=b"store")
+    return Replica(node, at_level(StateMachine(VOTERS)), 1, options, store_id=b"store")
 
 
 def answer(replica: Replica, request: Request, at_ms: int) -> object:

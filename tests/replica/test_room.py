@@ -91,13 +91,6 @@ def test_the_refusal_is_part_of_a_checkpoint(rig):
     assert StateMachine((1,), rig.base, rig.checkpoints[-1].metadata).state.settings.disks_full
 
 
-def test_nothing_is_refused_while_older_nodes_may_be_members():
-    rig = Rig(1, (1,), level=0)
-    rig.lead()
-    note(rig, True)
-    assert do(rig, "INCR key") == [1]
-
-
 @pytest.mark.parametrize(("room", "reply"), [(7 * MIB, NO_ROOM_FOR_COMMAND), (9 * MIB, 2 * MIB)])
 def test_a_large_request_must_fit_several_times(rig, room, reply):
     note(rig, False, room)

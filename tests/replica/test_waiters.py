@@ -9,7 +9,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, WRONG_TYPE
-from balsadb.kv.protocol.features import NEWEST, ROBUST
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, NullArray
 from balsadb.replica.blocking.waiters import SPARE_TIMES, Waiters
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
@@ -69,7 +69,7 @@ def test_an_element_wakes_one_wait_without_a_pop_and_stays(rig):
 
 
 def test_a_wait_without_a_pop_is_a_syntax_error_at_level_4():
-    fed = Fed(ROBUST)
+    fed = Fed(4)
     fed.do("RPUSH q a")
     assert fed.do("BLMPOP 0 1 q RIGHT NOPOP") == "-ERR syntax error"
 

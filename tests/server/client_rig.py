@@ -89,7 +89,6 @@ class Rig:
         self.settings = Settings()
         self.events = 0
         self.cluster_settings = DEFAULT_SETTINGS
-        self.level = 4
         self.shards = SimpleNamespace(ownership=UNSPLIT)
         self.is_crowded = False
         self.may_batch = lambda argv: False

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from random import Random
 
 import pytest
@@ -82,10 +83,12 @@ def test_a_step_of_log_time_is_recorded_at_the_next_tick():
 
 @pytest.mark.parametrize("ms", [130, 377, 1_111])
 def test_timeouts_and_expiry_are_punctual(ms):
-    cluster = Quiet(2)  # with a few seeds, the simulated network and disks add more than a tick
+    cluster = Quiet(2)
     for server in cluster.servers:
         request = cluster.send(server, f"BRPOP jobs {ms / 1000}")
-        assert ms <= cluster.ms_until(lambda one=request: one.replies is not None) <= ms + 2 * TICK_MS
+        logged_ms = cluster.ms_until(partial(server.replica.queues.is_blocked, request))
+        blocked_ms = cluster.ms_until(lambda one=request: one.replies is not None)
+        assert ms - logged_ms <= blocked_ms <= ms + 2 * TICK_MS
     cluster.send(cluster.leader, f"SET soon v PX {ms}")
     cluster.wait(50)
     node = cluster.leader.replica.node

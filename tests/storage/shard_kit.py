@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from state_kit import CLUSTER
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.batch import RUN_AS, encode_batch
+from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.reply import ErrorReply
@@ -23,6 +23,7 @@ from balsadb.raft.types import EntryKind, Member
 from balsadb.shards.birth import make_child
 from balsadb.storage.repair.sole_voter import _bring
 from balsadb.storage.state.rocksdb import StateStore
+from kv.old_batches import encode_batch
 
 FAMILY = CLUSTER.cluster_id.hex()
 NOW_MS = 1_700_000_000_000

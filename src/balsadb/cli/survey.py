@@ -23,7 +23,6 @@ from balsadb.errors import (
     UsageError,
 )
 from balsadb.util.address import format_address, parse_address
-from balsadb.version import release_of
 
 EXPLAIN_SECONDS = 1.0
 """Timeout of the status queries that `explain` sends to find the cause of a failed call."""
@@ -170,8 +169,6 @@ def _ask(contact: Contact, address: Address, seconds: float) -> Answer:
     except (ClientError, ProtocolError) as error:
         answer.failure, answer.error = error, reason(error)
         return answer
-    if "version" in facts:
-        facts["version"] = release_of(facts["version"], is_after_0_3_0="disk_state" in facts)
     answer.facts = facts
     if "time_ms" in facts:
         answer.clock_ms = facts["time_ms"] - (clock + took / 2) * 1000

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from balsadb.client.blocking import BlockingClerk
@@ -14,9 +13,7 @@ from balsadb.errors import AuthenticationError, BalsaError, ClientError, Command
 from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.protocol.shard_map import Shard, ShardMap
-from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.loading import load_whole
-from balsadb.kv.rdb.modules import CBOR_HEAD, MODULE
 from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.migration import slices
 from balsadb.migration.batches import Command, batches, size_of
@@ -25,7 +22,7 @@ BATCH_BYTES: Final = 4 * 1024 * 1024
 """Maximum size of a pipeline, unless it has a single command. A larger value is written in slices."""
 BATCH_COMMANDS: Final = 1_024
 KEY_TOO_LONG: Final = f"a key may have {KEY_BYTES_MAX >> 10} KiB here"
-_CBOR_DOCUMENT: Final = bytes([MODULE]) + CBOR_HEAD
+
 _PROBE_SECONDS: Final = 10.0
 _HELLO_SECONDS: Final = 2.0
 
@@ -131,13 +128,11 @@ class Target:
     def write(self, database: int, keys: Sequence[Stored]) -> dict[bytes, str]:
         """Write or replace keys; return those that can't be written, and why."""
         failed = {one.key: KEY_TOO_LONG for one in keys if len(one.key) > KEY_BYTES_MAX}
-        keys = [_with_json_text(one) for one in keys]
         small = [one for one in keys if len(one.payload) <= BATCH_BYTES and one.key not in failed]
         large = [one for one in keys if len(one.payload) > BATCH_BYTES and one.key not in failed]
         restores = (("RESTORE", one.key, one.date_ms, one.payload, "REPLACE", "ABSTTL") for one in small)
         replies = self.run(database, restores)
-        # Retry in slices what RESTORE rejected: huge collections, and below feature level 4 also DUMP
-        # payloads of recent RDB versions.
+        # Retry in slices what RESTORE rejected, such as huge collections.
         large += [one for one, reply in zip(small, replies, strict=True) if isinstance(reply, CommandError)]
         for one in large:
             try:
@@ -182,14 +177,6 @@ class Target:
         """Close all connections, which interrupts calls that are blocked in other threads."""
         for clerk in list(self._clerks.values()):
             clerk.close()
-
-
-def _with_json_text(one: Stored) -> Stored:
-    """Convert a document in CBOR, which RESTORE refuses below feature level 6, to one in JSON text."""
-    if one.payload.startswith(_CBOR_DOCUMENT):
-        with suppress(BadPayloadError, CommandFailed):  # reported after RESTORE has refused it too
-            return one._replace(payload=dump(load_whole(one.payload)))
-    return one
 
 
 def is_refusal(error: BaseException) -> bool:

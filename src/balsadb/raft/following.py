@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from balsadb.errors import EntriesLost, InvariantError, ProtocolError
 from balsadb.raft import election, reads
-from balsadb.raft.clock import HeardTime
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.core import Core
 from balsadb.raft.entry import decode_entry, payload_of
@@ -138,10 +137,7 @@ def handle_heartbeat(core: Core, message: Heartbeat) -> None:
     if message.match > core.log.last_index:
         raise EntriesLost(message.match, core.log.last_index, message.source)
     follower = follow(core, message.source)
-    if message.time_ms:
-        core.heard_time.hear(message.time_ms, core.steady_ms)
-    else:
-        core.heard_time = HeardTime()  # version 0.1.0 sends no log time, so drop the estimate of it
+    core.heard_time.hear(message.time_ms, core.steady_ms)
     if message.matches:
         follower.matches = dict(message.matches)
     _see_round(follower, message.round)

@@ -101,7 +101,7 @@ class Heartbeat(Addressed, frozen=True, tag=5):
     """The leader's match index for this follower. A follower with a shorter log has lost entries (rule
     W5)."""
     time_ms: Number = 0
-    """Log time, from which the next leader continues (rule S6). Version 0.1.0 does not send it."""
+    """Log time, from which the next leader continues (rule S6)."""
     matches: tuple[tuple[Number, Number], ...] = ()
     """The match index of each member, so that any node can answer WAIT; may be empty."""
     unheard: Number = 0
@@ -166,7 +166,7 @@ class ReadIndexResponse(Addressed, frozen=True, tag=10):
     counter: Number
     index: Number
     clock_ms: Number = 0
-    """The leader's log time, for computing TTLs (rule S6). Version 0.1.0 sends its wall clock instead."""
+    """The leader's log time, for computing TTLs (rule S6)."""
 
 
 class CommitAdvance(Addressed, frozen=True, tag=11):

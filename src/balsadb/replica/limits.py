@@ -15,8 +15,7 @@ WRITE_BYTES: Final = 512
 It dominates small writes, and must be counted so that a log of small writes is compacted in time.
 """
 ENTRY_REQUEST_BYTES_MAX: Final = 32 * 1024 * 1024
-"""Size limit of a request that can't be split into parts: a blocking command, or any request while the
-cluster is below feature level 4."""
+"""Size limit of a request that can't be split into parts: a blocking command."""
 UNLIMITED_BYTES: Final = 1 << 50
 """More than any disk holds."""
 

@@ -17,10 +17,7 @@ USED_KEYS_MAX = 8_192
 
 
 class ApplyReport(Addressed, frozen=True, tag=17, kw_only=True):
-    """The apply progress and checksums of the sender's state machine (rules S9, S10).
-
-    Replicas exchange it, and only with nodes that support feature level 4.
-    """
+    """The apply progress and checksums of the sender's state machine (rules S9, S10)."""
 
     boot: Number
     sequence: Number
@@ -53,7 +50,7 @@ class ApplyReport(Addressed, frozen=True, tag=17, kw_only=True):
     disk_behind: bool = False
     """True if the sender's unapplied entries take so much of its disk that new writes should wait."""
     is_idle: bool = False
-    """True if the sender has answered no client lately (`replica/writes/pacer.py`). 0.5.0 never says so."""
+    """True if the sender has answered no client lately (`replica/writes/pacer.py`)."""
 
 
 type ChannelCount = tuple[
@@ -63,10 +60,7 @@ type ChannelCount = tuple[
 
 
 class SubscriberReport(Addressed, frozen=True, tag=18, kw_only=True):
-    """Changes in the numbers of the sender's Pub/Sub subscribers. Its `term` is 0.
-
-    Servers exchange it from feature level 4 on.
-    """
+    """Changes in the numbers of the sender's Pub/Sub subscribers. Its `term` is 0."""
 
     boot: Number
     sequence: Number
@@ -81,7 +75,7 @@ class SubscriberReport(Addressed, frozen=True, tag=18, kw_only=True):
 class KeyUses(Addressed, frozen=True, tag=19):
     """Tells the leader which keys a follower's reads have used, for the eviction policies.
 
-    It is sent only while there is a memory limit, which needs feature level 4.
+    It is sent only while there is a memory limit.
     """
 
     names: Annotated[tuple[bytes, ...], Meta(max_length=USED_KEYS_MAX)]

@@ -40,7 +40,7 @@ _INTERRUPTED: Final = 1
 _REVIEW: Final = 2
 """A verdict, a repair or a report may be due."""
 _OWN_WRITES: Final = 4
-"""The cluster is new, or has a memory limit. This work follows from other work, so it causes no turn."""
+"""The feature level is too low, or memory is limited. This follows from other work, so it causes no turn."""
 _BACKLOGS: Final = 8
 """A request was answered, so later ones of its connection can be started or refused."""
 _REQUESTS: Final = 16
@@ -116,7 +116,7 @@ class Pipeline:
         if (
             machine.observed.uses is not None
             or machine.state.settings.memory.pools
-            or machine.applied_index == 1
+            or not self._queues.levels.is_served
         ):
             work |= _OWN_WRITES
         if requests.ready_backlogs or requests.has_gaps:
@@ -254,10 +254,12 @@ class Pipeline:
             self._executor.suspects.clear_up_to(repair.applied_elsewhere)
 
     def _queue_own_writes(self, effects: Effects) -> None:
-        if self._machine.applied_index == 1 and not self._status.is_busy:
-            self._own_entries.begin_cluster()
-        if self._status.is_usable:
+        if not self._status.is_usable:
+            return
+        if self._queues.levels.is_served:
             self._evictor.turn(effects)
+        else:
+            self._own_entries.raise_level()  # without waiting for a tick, since clients wait for it
 
     def _await_batch(self, effects: Effects) -> None:
         """Ask for the turn that ends the wait of requests for others to join their batch."""
@@ -268,16 +270,11 @@ class Pipeline:
             effects.again |= writes is _LOOK or reads is _LOOK
 
     def _answer_reads(self) -> None:
-        """Run the reads whose read index is applied.
-
-        A new cluster's second entry raises its feature level. Reads wait for it, since programs take a reply
-        to mean that the cluster is ready.
-        """
+        """Run the reads whose read index is applied."""
         due = self._requests.due
         reads = self._queues.reads
-        applied = self._machine.applied_index
-        if reads.confirmed and not (applied == 1 and self._queues.levels.is_forming):
-            due.extend(reads.runnable(applied))
+        if reads.confirmed:
+            due.extend(reads.runnable(self._machine.applied_index))
         if due:
             self._runner.answer()
 

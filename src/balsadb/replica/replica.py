@@ -100,7 +100,7 @@ class Replica:
         self._applying = ApplyBatching()
         self.gate = gate = ApplyGate(node, machine, boot)
         checksums = Checksums(machine.applied_index, machine.checksum)
-        reports = Reports(node, machine, boot, gate, checksums, queues.levels.by_node)
+        reports = Reports(node, machine, boot, gate, checksums)
         self._status = status = MachineStatus(machine, gate, node.commit_index)
         self._turn = turn = Turn(machine, status, self._deadlines)
         self.slices = turn.slices

@@ -113,7 +113,7 @@ class ReplicaView:
 
     def may_batch(self, argv: list[bytes]) -> bool:
         """Tell whether a script is known to be fast, and may share a request with later commands."""
-        return self._machine.features.early_end and not self._machine.takes_long([argv])
+        return not self._machine.takes_long([argv])
 
     def scan_cursor(self, key: bytes) -> int:
         """Return the cursor with which a SCAN on this node begins at `key`."""

@@ -15,7 +15,6 @@ from types import TracebackType
 from typing import Self
 
 from balsadb.errors import UsageError
-from balsadb.kv.protocol.features import LEVEL_8
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.replica.replica import Replica
@@ -125,7 +124,7 @@ class Node:
             members = found.configuration, found.ever
         self.replica = data.make_replica(*members, self._clock.wall_ms())
         self._admission = Admission(self.replica, data.directory, data.cluster_digest, config.peer_address)
-        self._logins.accounts.serve(self.replica, self._admission)
+        self._logins.accounts.serve(self.replica)
         self._make_driver(stack)
         self._registry = ClientRegistry(
             self._driver,
@@ -199,7 +198,7 @@ class Node:
         stack.push_async_callback(_end, loop.create_task(removing, name="abandoned-state"))
         trust = self.credentials.trust
         view = self.replica.view
-        trust.is_upgraded = lambda: self.level >= LEVEL_8
+        trust.is_upgraded = lambda: self.replica.view.features.implicit_secrets
         self._peers = Peers(
             self._driver, self._admission, self._book, receiver, trust, lambda: view.shards.map
         )

@@ -37,8 +37,6 @@ class _Round:
         self.unasked = [(one.key, address) for one in shards.shards for address in one.servers]
         self.missing = len(self.unasked)
         self.voters: dict[str, list[_Voter]] = {one.key: [] for one in shards.shards}
-        self.has_old_node = False
-        """True if a node of 0.5.0 has answered, which tells neither of its role nor of an operator's wish."""
 
     def take(self, key: str, address: str, reply: Reply) -> None:
         """Note an answer, unless it is that of another shard or cluster."""
@@ -46,9 +44,7 @@ class _Round:
         report = read_report(reply)
         if report is None or (report.map.family, report.map.own) != (self._shards.family, key):
             return
-        if report.standing is None:
-            self.has_old_node = True
-        elif not report.map.is_outdated_by(self._shards):
+        if report.standing is not None and not report.map.is_outdated_by(self._shards):
             self.voters[key].append(_Voter(address, report.applied_index, report.standing))
 
     def leader(self, key: str) -> _Voter | None:
@@ -106,7 +102,7 @@ class Balancer:
             if any(one.standing.is_pinned for one in voters):
                 if not leader.standing.is_pinned:  # only the node that took the operator's command knows
                     self._transfer(leader, leader)
-            elif leader.standing.is_ready and not answers.has_old_node:
+            elif leader.standing.is_ready:
                 successors[key] = self._find_successors(key, voters, spared | {_machine_of(leader.address)})
         seen = {key: Placement(_machine_of(leaders[key].address), (*successors[key],)) for key in leaders}
         move = self._planner.plan(seen, now_ms)

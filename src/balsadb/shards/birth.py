@@ -7,7 +7,6 @@ import hashlib
 from msgspec.structs import replace
 
 from balsadb.kv.apply.splitting import after_split
-from balsadb.kv.protocol.features import LENIENT
 from balsadb.kv.protocol.shard_map import decode_map, encode_map
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.raft.ancestry import ancestors_of
@@ -37,8 +36,7 @@ def make_child(parent: StateMetadata) -> StateMetadata | None:
     key = f"{fence.shard}@{fence.index}"
     # The parent's id is no *former* id of the child, which would stop the parent (rule M4).
     cluster_id = child_cluster_id(old.cluster_id, key)
-    # Digests cover the configuration, and below this level a sibling may run a release without ancestors.
-    inherited = ancestors_of(old) if parent.level >= LENIENT else ()
+    inherited = ancestors_of(old)
     child = replace(after_split(shards, fence), own=key, newcomers=(), referrals=(), is_swept=False)
     return replace(
         parent,

@@ -52,7 +52,6 @@ class Report(msgspec.Struct, frozen=True):
     """Those, and the ids of the clusters that it was restored from."""
     is_home_replaced: bool = False
     standing: Standing | None = None
-    """None from a node of 0.5.0."""
 
     def is_of(self, family: str) -> bool:
         """Tell whether the node belongs to a family. Home may lack its map after a start or a recovery."""

@@ -10,7 +10,7 @@ import random
 
 import msgspec
 
-from balsadb.kv.protocol.features import LENIENT, NEWEST, TRANSPARENT
+from balsadb.kv.protocol.features import NEWEST, OLDEST_SERVED
 
 DRIFT_MAX = 0.07
 """A slow clock and a fast one then differ by the 15 % that leases allow for."""
@@ -284,7 +284,7 @@ def draw_for_searches(seed: int) -> FaultPlan:
     return FaultPlan(
         searches=True,
         proxy_only=True,
-        level=rng.choice((TRANSPARENT, LENIENT if seed % 2 else NEWEST)),
+        level=rng.choice((OLDEST_SERVED, NEWEST)),
         nodes=nodes,
         election_ticks=20,
         partitions=rng.choice((0.0, 10.0)),

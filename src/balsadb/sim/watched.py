@@ -6,7 +6,9 @@ from collections.abc import Callable, Sequence
 
 from balsadb.kv.apply.machine import Outcome, StateMachine
 from balsadb.kv.apply.read_view import ReadView
+from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch_types import Batch
+from balsadb.kv.protocol.features import OLDEST_SERVED
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import Publication, Reply
 from balsadb.kv.state.faults import ALL_COMMANDS
@@ -19,6 +21,7 @@ from balsadb.raft.types import NodeId
 from balsadb.sim.bugs import Bugs, PlantedError
 from balsadb.sim.checkers.verdicts import EqualVerdicts
 from balsadb.sim.checkers.witness import AppliedOrder
+from balsadb.sim.failures import SafetyViolation
 
 
 class Reference(StateMachine):
@@ -173,7 +176,7 @@ class WatchedMachine(StateMachine):
         if position is not None and ALL_COMMANDS not in self.execution.skips:
             space.position = position
             raise PlantedError
-        if self.features.checksums and self._bugs.drifts(self._ran):
+        if self._bugs.drifts(self._ran):
             self._reference.drifted = True
             # No command uses this key. Otherwise its size could end an entry early on this server alone.
             space.write(b"drifted", b"another value")
@@ -212,7 +215,10 @@ class WatchedMachine(StateMachine):
     ) -> Outcome:
         """Report an entry of commands to the checkers, and apply it."""
         self._watch(index, term, payload)
+        is_served = self.level >= OLDEST_SERVED
         outcome = super().apply_commands(index, term, time_ms, payload, reads, batch, skips)
+        if not is_served and any(argv[0] != RAISE_LEVEL for argv in self._ran):
+            raise SafetyViolation("level", f"entry {index} runs {self._ran} below a served feature level")
         if self._is_first(index):
             self._reference.apply_commands(index, term, time_ms, payload, (), None, skips)
         self._order.applied(index, self._ran, [slot for slot, _ in reads], outcome)

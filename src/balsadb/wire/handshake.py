@@ -75,8 +75,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     nonce: MaybeDigest = b""
     """With a shared secret, 32 random bytes that are unique to this connection."""
     batch_format: Counter = 1
-    """The highest feature level, and so batch format, that the dialler supports (rule S4). Nodes that support
-    only level 1 omit this field."""
+    """The highest feature level, and so batch format, that the dialler supports (rule S4)."""
     process: Identity = b""
     """16 random bytes per process, to tell apart two processes with the same data directory (rule W5)."""
 
@@ -113,7 +112,7 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True):
     proof: MaybeDigest = b""
     """The result of `proof.answer_proof`; empty without a shared secret."""
     batch_format: Counter = 0
-    """The highest feature level that the listener supports; 0 if its release predates this field."""
+    """The highest feature level that the listener supports."""
     boot: Counter = 0
     process: Identity = b""
     """`boot` and `process` mean the same as in `Hello`, for the listener."""

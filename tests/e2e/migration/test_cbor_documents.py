@@ -1,6 +1,5 @@
 """`balsadb import` of the JSON documents of Redis 8.8 and later, which are in CBOR."""
 
-from balsadb.kv.protocol.features import TRANSPARENT
 from balsadb.kv.rdb.content import JsonText
 from balsadb.kv.rdb.dumping import dump
 from balsadb.migration.live.copying import is_same
@@ -38,7 +37,7 @@ def test_an_append_only_file_goes_on_from_such_documents(cluster, new, tmp_path)
 
 
 def test_a_cluster_at_level_5_gets_a_restore_that_it_accepts():
-    fed = Fed(TRANSPARENT)
+    fed = Fed(5)
 
     class AtLevel5(Target):
         def run(self, database, commands):

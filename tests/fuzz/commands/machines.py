@@ -18,7 +18,6 @@ from balsadb.kv.apply.read_view import ReadView, may_be_long
 from balsadb.kv.commands.needs import Need
 from balsadb.kv.protocol.batch import RUN_AS, encode_batch
 from balsadb.kv.protocol.batch_types import SelectedCaller
-from balsadb.kv.protocol.features import SOUND, TYPES
 from balsadb.kv.protocol.limits import LEGACY, Limits
 from balsadb.kv.protocol.reply import Blocked, ByProtocol, ErrorReply, Reply
 from balsadb.kv.protocol.reply_size import value_bytes
@@ -135,7 +134,7 @@ class Machines:
         commands, index = list(step.commands), len(self._log) + 1
         askers = [SelectedCaller(0, len(commands), DEFAULT, 0, step.database)] if step.database else []
         sequence = self._next_sequence()
-        payload = encode_batch(1, 1, sequence, commands, askers, max(TYPES, self.warm.level))
+        payload = encode_batch(1, 1, sequence, commands, askers, max(3, self.warm.level))
         index_bytes = _index_bytes(self.warm) if step.measured else 0
         replies, shown = _apply(self.warm, index, step.time_ms, payload)
         self._log.append((step.time_ms, payload, shown))
@@ -158,7 +157,7 @@ class Machines:
 
     def _check_structure(self, step: Step) -> None:
         """Check the warm machine, whose digest the cold one must have. An old level's COPY may do damage."""
-        if self.warm.level < SOUND:
+        if self.warm.level < 7:
             self._may_share_pages |= any(word.upper() == b"COPY" for argv in step.commands for word in argv)
         if not self._may_share_pages:
             flaws = self.warm.statistics.flaws(with_owners=len(self._log) % OWNERS_ENTRIES == 0)

@@ -14,7 +14,7 @@ from balsadb.kv.commands.sessions import LAST
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE
-from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.search.upkeep import BACKFILL
 from balsadb.kv.state.memory_limits import LIMIT, POLICIES, POLICY, of_database
 from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX
@@ -123,7 +123,7 @@ class Plan:
         self.generator = CommandGenerator(rng, DATABASES)
         self._lone_rng = random.Random(f"reads {seed}")
         self._reads = CommandGenerator(self._lone_rng, DATABASES)
-        self._level = TYPES if seed % 3 == 2 else NEWEST
+        self._level = 3 if seed % 3 == 2 else NEWEST
         self._limits_memory = seed % 4 == 3
         self._searches = seed % 2 == 1
         vocabulary = Vocabulary(random.Random(f"searches {seed}"), 6)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import itertools
 import time
 
-from balsadb.kv.protocol.features import NEWEST, ROBUST
+from balsadb.kv.protocol.features import NEWEST
 from fuzz.levels.comparison import Levels, Regression
 
-OLDER = range(ROBUST, NEWEST)
+OLDER = range(4, NEWEST)
 """The levels that are compared with the newest one, in turn."""
 
 

@@ -9,7 +9,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, encode_batch
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.limits import CURRENT, Limits
 from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.lua.runtime.limits import SCRIPT_MEMORY, SCRIPT_STEPS
@@ -19,6 +19,7 @@ from fuzz.commands.machines import LIMITS
 from fuzz.commands.steps import START_MS, shown
 from fuzz.levels.corrections import is_corrected
 from fuzz.levels.large import GARBAGE, garbage_script, large_commands
+from kv.old_batches import encode_batch
 from lua.programs import program
 
 DRAWS = 300

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import product
 from typing import NamedTuple
 
-from balsadb.kv.protocol.features import LENIENT, LEVEL_8, NEWEST, SOUND, TRANSPARENT
+from balsadb.kv.protocol.features import NEWEST
 
 
 class Correction(NamedTuple):
@@ -25,22 +25,20 @@ CORRECTIONS = (
     Correction(NEWEST, (b"RAFT.DIGEST",), "the digest covers the level itself"),
     Correction(NEWEST, (b"RAFT.DIGESTAT",), "the digest covers the level itself"),
     Correction(NEWEST, (b"SESSION", b"INFO"), "`kept-bytes` counts the texts of errors, which may differ"),
-    Correction(TRANSPARENT, (b"SCRIPT",), "a script can call it again; `redis.pcall` returned the refusal"),
-    Correction(TRANSPARENT, (b"FUNCTION",), "a script can call it again; `redis.pcall` returned the refusal"),
-    Correction(LENIENT, (b"FT.CREATE",), _REWORDED, b"ERR Index already exists"),
-    Correction(LENIENT, (b"FT.DROPINDEX",), _REWORDED, b"ERR Unknown index name"),
-    Correction(LENIENT, (b"FT.ALIASADD",), _REWORDED, b"ERR Alias already exists"),
-    Correction(LENIENT, (b"FT.ALIASDEL",), _REWORDED, b"ERR Alias does not exist"),
-    Correction(
-        LENIENT, (b"FT.INFO",), "it has more fields; kv/search/test_libraries.py compares the old ones"
-    ),
-    Correction(LEVEL_8, (b"RAFT.VERSIONS",), "a version tells of removals, flushes and swaps"),
+    Correction(5, (b"SCRIPT",), "a script can call it again; `redis.pcall` returned the refusal"),
+    Correction(5, (b"FUNCTION",), "a script can call it again; `redis.pcall` returned the refusal"),
+    Correction(6, (b"FT.CREATE",), _REWORDED, b"ERR Index already exists"),
+    Correction(6, (b"FT.DROPINDEX",), _REWORDED, b"ERR Unknown index name"),
+    Correction(6, (b"FT.ALIASADD",), _REWORDED, b"ERR Alias already exists"),
+    Correction(6, (b"FT.ALIASDEL",), _REWORDED, b"ERR Alias does not exist"),
+    Correction(6, (b"FT.INFO",), "it has more fields; kv/search/test_libraries.py compares the old ones"),
+    Correction(8, (b"RAFT.VERSIONS",), "a version tells of removals, flushes and swaps"),
     *(
-        Correction(SOUND, words, "a script's second draw no longer repeats its first")
+        Correction(7, words, "a script's second draw no longer repeats its first")
         for words in product(_SCRIPTS, _DRAWS)
     ),
-    Correction(LEVEL_8, (b"OBJECT", b"IDLETIME"), "it fails instead of returning a false 0"),
-    Correction(LEVEL_8, (b"OBJECT", b"FREQ"), "it fails instead of returning a false 0"),
+    Correction(8, (b"OBJECT", b"IDLETIME"), "it fails instead of returning a false 0"),
+    Correction(8, (b"OBJECT", b"FREQ"), "it fails instead of returning a false 0"),
 )
 
 

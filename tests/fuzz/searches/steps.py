@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from balsadb.kv.apply.background import STEP
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.search.upkeep import BACKFILL
 from balsadb.sim.search.queries import ADD_GUEST, Queries
 from balsadb.sim.search.vocabulary import Vocabulary, to_argv
@@ -28,7 +28,7 @@ class Plan:
         self._key = vocabulary.key
         self._writes = Writes(vocabulary)
         self._queries = Queries(vocabulary)
-        self._level = TRANSPARENT if seed % 2 else NEWEST
+        self._level = 5 if seed % 2 else NEWEST
         self._time_ms = START_MS
 
     def __iter__(self) -> Iterator[Step]:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import EXEC
-from balsadb.kv.protocol.features import LENIENT, NEWEST
+from balsadb.kv.protocol.features import NEWEST
 from fuzz.commands.steps import Do, Step, is_read
 from fuzz.sizes.values import KINDS, Values
 
@@ -45,7 +45,7 @@ class Plan:
 
     def __iter__(self) -> Iterator[Step]:
         values = self._values
-        yield self._step(Do.ENTRY, [RAISE_LEVEL, b"%d" % LENIENT])
+        yield self._step(Do.ENTRY, [RAISE_LEVEL, b"%d" % 6])
         for number in range(ROUNDS):
             if number == self._upgrade:
                 yield from self._resize(grows=False)

@@ -4,7 +4,6 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from balsadb.kv.protocol.features import TRANSPARENT
 from balsadb.kv.protocol.shard_map import INDEX_GAP, Shard, ShardMap, decode_map, encode_map
 from balsadb.kv.store.metadata import decode_metadata
 from kv.apply.test_splitting import Parent
@@ -52,7 +51,7 @@ def test_home_takes_nothing_from_the_map_of_an_abandoned_log():
 def test_level_5_stores_and_replies_what_the_last_release_does():
     home = Parent()
     born = home.split()
-    home.machine.features.set_level(TRANSPARENT)
+    home.machine.features.set_level(5)
     assert home.do(f"RAFT.SHARD ABANDON cache@{born} {born} 0") == "-ERR syntax error"
     news = replace(home.map.named("cache"), restarted=INDEX_GAP, servers=("new:1",), servers_version=7)
     stored = msgspec.msgpack.decode(merge(home, home.map.having(news)))["shards"][1]

@@ -10,19 +10,18 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.permissions import Permissions, is_known
 from balsadb.kv.apply.runners import LOGGED, READS
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.batch import RUN_AS, UnknownFormat, decode_batch, encode_batch
+from balsadb.kv.protocol.batch import RUN_AS, UnknownFormat, decode_batch
 from balsadb.kv.protocol.batch_types import Caller, CallerBatch
-from balsadb.kv.protocol.features import NEWEST, ROBUST, TRANSPARENT
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import USER_PASSWORDS_MAX, USER_PATTERNS_MAX
 from balsadb.kv.protocol.wrappers import EXEC_READ, wrap_transaction
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import (
-    STATE_VERSION_WITHOUT_TYPES,
-    STATE_VERSION_WITHOUT_USERS,
     decode_metadata,
 )
 from kv.apply.test_machine_checkpoints import write_all
 from kv.conftest import Fed, at_level, plain, words
+from kv.old_batches import encode_batch
 
 SALT = b"s" * 16
 HASH = b"scrypt:" + b"0" * 32 + b":" + b"1" * 64
@@ -337,13 +336,13 @@ def test_everything_about_users_is_bounded(monkeypatch):
 
 @pytest.mark.parametrize("rules", ["+incr", "+@all -once -session -set"])
 def test_sessions_need_no_permission_from_level_5_on(rules):
-    ruled = Ruled(ROBUST)
+    ruled = Ruled(4)
     assert ruled.set_user("alice", f"on ~a* {rules}") == "+OK"
     assert ruled.run("SESSION OPEN n 1000000") == no("session|open")
     assert ruled.run("ONCE n 1 1 INCR a") == no("once")
     assert b"no permissions" in ruled.read("ACL.DRYRUN alice SESSION OPEN n 1000000")
 
-    ruled.batch(f"RAFT.LEVEL {TRANSPARENT}")
+    ruled.batch(f"RAFT.LEVEL {5}")
     assert ruled.set_user("alice", rules) == "+OK"
     assert ruled.read("ACL.DRYRUN alice SESSION OPEN n 1000000") == "+OK"
     id = ruled.run("SESSION OPEN n 1000000").decode()
@@ -370,7 +369,7 @@ def test_a_user_without_permissions_may_run_no_subcommand():
 
 def test_scripts_at_level_5_do_not_know_that_finish_needs_a_permission():
     """A node of 0.5.0 beside this one would diverge."""
-    assert Permissions(b"alice", [], []).refuse([b"RAFT", b"FINISH"], TRANSPARENT) is None
+    assert Permissions(b"alice", [], []).refuse([b"RAFT", b"FINISH"], 5) is None
 
 
 def test_an_exec_inside_once_needs_its_permission():
@@ -382,19 +381,19 @@ def test_an_exec_inside_once_needs_its_permission():
 # ------------------------------------------------------------------ checkpoints, digests, formats
 
 
-@pytest.mark.parametrize(("level", "version"), [(ROBUST, 7), (TRANSPARENT, 8)])
-def test_a_level_writes_its_own_formats_and_keeps_its_checksum(ruled, level, version):
+@pytest.mark.parametrize(("level", "version"), [(4, 10), (7, 10), (8, 11)])
+def test_a_state_is_written_in_a_served_format_with_its_level_and_checksum(ruled, level, version):
     base = MemoryBackend()
     ruled.machine = StateMachine([1, 2, 3], base)
     ruled.batch(f"RAFT.LEVEL {level}", "SET a 1")
     ruled.machine.freeze()
     write_all(ruled.machine, base)
     stored = decode_metadata(base.data)
-    assert (stored.version, encode_batch(1, 1, 1, [], (), level)[0]) == (version, level)
+    assert (stored.version, stored.level) == (version, level)
     assert stored.checksum != 0
 
 
-@pytest.mark.parametrize(("level", "version"), [(0, STATE_VERSION_WITHOUT_TYPES), (TRANSPARENT, 8)])
+@pytest.mark.parametrize(("level", "version"), [(0, 10), (5, 10)])
 def test_users_and_the_owners_of_sessions_survive_a_checkpoint(ruled, level, version):
     base = MemoryBackend()
     machine = ruled.machine = at_level(StateMachine([1, 2, 3], base), level)
@@ -417,10 +416,7 @@ def test_a_digest_covers_the_users(ruled):
     assert ruled.machine.digest() != other.machine.digest()
 
 
-def test_older_nodes_can_read_everything_until_there_is_a_user():
-    ruled = Ruled(0)
-    assert encode_batch(1, 1, 1, [[b"GET", b"a"]])[0] == 1
-    assert ruled.machine.freeze().metadata.version == STATE_VERSION_WITHOUT_USERS
+def test_a_batch_of_format_2_is_read_with_its_users():
     asked = encode_batch(1, 1, 1, [[b"GET", b"a"]], [Caller(0, 1, b"alice", 5)])
     assert asked[0] == 2
     batch = decode_batch(asked)

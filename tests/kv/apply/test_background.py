@@ -2,7 +2,7 @@
 
 import pytest
 
-from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
+from balsadb.kv.protocol.features import NEWEST
 from kv.apply.test_expiring_keys import Timed
 
 CREATE = "FT.CREATE i SCHEMA text TEXT"
@@ -37,7 +37,7 @@ def test_a_step_indexes_fewer_documents_the_longer_they_are(words, size, documen
 
 
 def test_level_5_keeps_its_steps():
-    timed = with_texts(TRANSPARENT, 300, 2)
+    timed = with_texts(5, 300, 2)
     timed.do(CREATE)
     assert timed.do("RAFT.STEP INDEX 1").startswith("-ERR unknown command")
     assert indexed(timed) == 256
@@ -67,7 +67,7 @@ def test_the_fields_of_a_large_hash_expire_in_steps_without_waiting_for_time():
     assert timed.read("DBSIZE") == 0
 
 
-@pytest.mark.parametrize(("level", "left"), [(TRANSPARENT, 0), (NEWEST, 2)])
+@pytest.mark.parametrize(("level", "left"), [(5, 0), (NEWEST, 2)])
 def test_an_eviction_of_documents_ends_by_its_work(level, left):
     timed = with_texts(level, 3, 100)
     build(timed)

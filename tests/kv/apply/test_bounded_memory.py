@@ -6,7 +6,6 @@ import tracemalloc
 import pytest
 
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.protocol.features import LEVEL_8, SOUND
 from balsadb.kv.protocol.limits import CURRENT
 from balsadb.kv.state import scattered_changes
 from kv.conftest import Fed
@@ -15,7 +14,7 @@ LAST_BIT = 8 * CURRENT.value_bytes - 1
 MANY = scattered_changes.FEW_ELEMENTS + 1
 
 
-def scaled(level=LEVEL_8, **limits):
+def scaled(level=8, **limits):
     fed = Fed(level)
     fed.machine.scale_limits(dataclasses.replace(CURRENT, **limits))
     return fed
@@ -32,10 +31,10 @@ def test_a_transaction_changes_at_most_two_of_the_longest_strings():
     ]
     assert fed.read("DBSIZE") == 0
     assert fed.batch("EXEC 2", *bitmaps(2)) == [[0, 0]]
-    assert Fed(SOUND).batch("EXEC 7", *bitmaps(7)) == [[0] * 7]
+    assert Fed(7).batch("EXEC 7", *bitmaps(7)) == [[0] * 7]
 
 
-@pytest.mark.parametrize(("level", "count"), [(SOUND, 4), (LEVEL_8, 2)])
+@pytest.mark.parametrize(("level", "count"), [(7, 4), (8, 2)])
 def test_an_entry_ends_after_its_second_long_string(level, count):
     fed = Fed(level)
     fed.may_end_early = True
@@ -44,7 +43,7 @@ def test_an_entry_ends_after_its_second_long_string(level, count):
 
 
 def test_a_reply_and_the_elements_of_a_command_have_lower_limits():
-    old, new = Fed(SOUND), Fed()
+    old, new = Fed(7), Fed()
     for fed in old, new:
         fed.do([b"SET", b"k", bytes(2**20)])
         fed.do("SADD s x")
@@ -60,7 +59,7 @@ def test_a_reply_and_the_elements_of_a_command_have_lower_limits():
 )
 def test_the_members_of_a_sorted_set_count_twice(command):
     replies = []
-    for level in SOUND, LEVEL_8:
+    for level in 7, 8:
         fed = scaled(level, change_bytes=1_000)
         fed.do(f"SADD s {'x' * 600}")
         replies.append(fed.do(command))
@@ -75,7 +74,7 @@ def test_the_records_of_a_transaction_or_script_count_with_their_memory():
     assert "would change more than 1000000 bytes" in fed.do(script)
     assert fed.read("DBSIZE") == 0
     assert fed.batch("EXEC 600", *hsets[:600]) == [[1] * 600]
-    old = Fed(SOUND)
+    old = Fed(7)
     assert old.machine.features.limits.buffered_bytes > 2**50
     assert old.batch("EXEC 1100", *hsets) == [[1] * 1_100]
 
@@ -113,7 +112,7 @@ def test_a_command_that_changes_too_many_pages_changes_nothing(name):
 @pytest.mark.slow
 def test_the_pages_of_a_command_are_limited_in_a_session_too_but_not_at_an_older_level():
     fill, change, _ = SCATTERED["SREM"]
-    old, new = scaled(SOUND, buffered_bytes=1_000_000), scaled(buffered_bytes=1_000_000)
+    old, new = scaled(7, buffered_bytes=1_000_000), scaled(buffered_bytes=1_000_000)
     replies = []
     for fed in old, new:
         fed.do(fill)
@@ -149,10 +148,10 @@ def test_an_argument_with_too_many_items_is_refused_before_it_is_decoded():
     ("text", "refusal"), [("[1,2,3,4,5,6,7,8]", TOO_MANY), (f'[1,"{"x" * 100}"]', TOO_LONG)]
 )
 def test_a_larger_document_of_an_older_level_can_be_read_replaced_and_deleted(text, refusal):
-    fed = scaled(SOUND, document_items=8, document_bytes=100)
+    fed = scaled(7, document_items=8, document_bytes=100)
     assert fed.do(f"JSON.MSET a $ {text} b $ {text}") == "+OK"
     payload = fed.read("DUMP a")
-    fed.do([RAISE_LEVEL, b"%d" % LEVEL_8])
+    fed.do([RAISE_LEVEL, b"%d" % 8])
     assert fed.do("JSON.NUMINCRBY a $[0] 1") == refusal
     assert fed.do("JSON.GET a") == fed.read("JSON.GET a") == text.encode()
     assert fed.read("JSON.GET a $[0]") == b"[1]"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.features import AGREED, NEWEST, ROBUST
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, KEY_BYTES_MAX, LEGACY, Limits
 from balsadb.kv.state import scan_cursors
 from balsadb.kv.state.scan_cursors import Cursors
@@ -15,6 +15,7 @@ from balsadb.kv.store.headers import Headers
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.lua.runtime import patterns
 from kv.conftest import Fed
+from kv.old_batches import LEVELS
 
 MIB = 1024 * 1024
 
@@ -83,7 +84,7 @@ def test_a_long_pattern_of_a_script_is_not_cached():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("level", AGREED)
+@pytest.mark.parametrize("level", LEVELS)
 @pytest.mark.parametrize(
     "command", ["EXPIRE {} 100", "HSETNX {} other v", "RENAME {0} to{0}", "COPY {0} to{0}"]
 )
@@ -94,7 +95,7 @@ def test_a_long_element_counts_in_an_entry_that_changes_its_record_from_level_4_
         fed.do([b"HSET", b"%d" % number, b"field", value])
     fed.may_end_early = True
     replies = fed.batch(*(command.format(number) for number in range(70)))
-    assert len(replies) in ((63, 64) if level >= ROBUST else (70,))
+    assert len(replies) in ((63, 64) if level >= 4 else (70,))
 
 
 def test_it_counts_once_in_an_entry():
@@ -112,7 +113,7 @@ def test_an_element_is_moved_as_a_whole_or_not_at_all_when_its_budget_is_too_sma
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("level", AGREED)
+@pytest.mark.parametrize("level", LEVELS)
 @pytest.mark.parametrize("command", ["HEXPIRE h 1000", "HPERSIST h"])
 def test_values_of_fields_count_when_their_deadlines_change_from_level_4_on(command, level):
     fed = with_small_limits(level)
@@ -121,4 +122,4 @@ def test_values_of_fields_count_when_their_deadlines_change_from_level_4_on(comm
         fed.batch([b"HSET", b"h", field.encode(), value], f"HEXPIRE h 500 FIELDS 1 {field}")
     assert fed.do(f"{command} FIELDS 2 0 1") == [1, 1]
     reply = fed.do(f"{command} FIELDS 68 {' '.join(fields[2:])}")
-    assert reply[:9] == ("-ERR comm" if level >= ROBUST else [1] * 9)
+    assert reply[:9] == ("-ERR comm" if level >= 4 else [1] * 9)

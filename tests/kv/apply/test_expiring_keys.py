@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from balsadb.kv.apply import active_expiry, cold_keys
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
 from kv.conftest import Fed, at_level, plain, words, write
@@ -245,7 +245,7 @@ def few_per_entry(monkeypatch):
 
 
 @pytest.mark.usefixtures("few_per_entry")
-@pytest.mark.parametrize("level", [TRANSPARENT, NEWEST])
+@pytest.mark.parametrize("level", [5, NEWEST])
 def test_more_than_an_entry_removes_reads_as_absent_at_once_and_goes_with_the_next_ones(level):
     timed = Timed(level)
     timed.batch(*[f"SET k{number} v PX 10" for number in range(8)])

@@ -7,13 +7,13 @@ import sys
 
 import pytest
 
-from balsadb.kv.protocol.features import AGREED, ROBUST, TYPES
 from balsadb.lua import Script
 from kv.commands.test_memory_usage import restart
 from kv.conftest import Fed
+from kv.old_batches import LEVELS
 
 
-@pytest.mark.parametrize("level", AGREED)
+@pytest.mark.parametrize("level", LEVELS)
 def test_a_script_that_was_only_tried_out_for_prefetching_is_not_known(level):
     fed = Fed(level)
     fed.do("RPUSH key" + " x" * 200)
@@ -77,9 +77,9 @@ def test_a_library_that_was_loaded_before_the_upgrade_answers_alike_after_a_rest
     redis.register_function(name(), function () return 1 end)"""
     replies = []
     for restarts in False, True:
-        fed = Fed(TYPES)
+        fed = Fed(3)
         assert fed.batch([b"FUNCTION", b"LOAD", source], "FCALL t 0") == [b"blame", 1]
-        fed.do(f"RAFT.LEVEL {ROBUST}")
+        fed.do(f"RAFT.LEVEL {4}")
         if restarts:
             restart(fed)
         replies.append(fed.batch("FCALL t 0", [b"FUNCTION", b"LOAD", b"REPLACE", source], "FCALL x 0"))
@@ -100,8 +100,8 @@ def test_a_function_that_its_library_does_not_register_again_is_not_found():
 @pytest.mark.parametrize("command", ["SCRIPT LOAD return", "FUNCTION FLUSH"])
 def test_scripts_and_libraries_are_out_of_the_reach_of_scripts_only_at_level_4(command):
     argv = [b"EVAL", b"redis.call(unpack(ARGV)) return 1", b"0", *command.encode().split()]
-    assert Fed(TYPES).do(argv) == 1
-    assert "not allowed from script" in Fed(ROBUST).do(argv)
+    assert Fed(3).do(argv) == 1
+    assert "not allowed from script" in Fed(4).do(argv)
     assert Fed().do(argv) == 1
 
 

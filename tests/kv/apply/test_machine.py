@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 from balsadb.errors import InvariantError
 from balsadb.kv.apply.machine import Origin, StateMachine
 from balsadb.kv.protocol.batch import UnknownFormat, encode_batch
-from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import DIGESTS_KEPT, LEGACY, Limits
 from kv.conftest import Fed, at_level
 
@@ -247,7 +246,7 @@ class TestBudgetBelowLevel4:
 
     @pytest.fixture
     def fed(self) -> Fed:
-        return Fed(TYPES)
+        return Fed(3)
 
     def test_what_follows_the_command_without_room_is_refused_too(self, fed):
         commands = [[b"SET", b"%d" % number, BIG] for number in range(9)]
@@ -348,7 +347,7 @@ def test_it_counts_and_lists_its_keys(fed):
 
 def test_replies_count_against_what_one_entry_may_do_below_level_4():
     """Rule S5: a few bytes of log that ask for gigabytes would fill the memory of every replica."""
-    fed = Fed(TYPES)
+    fed = Fed(3)
     fed.do("SETRANGE k 8388607 x")
     replies = fed.batch(*["GETRANGE k 1 -1"] * 12)
     assert [len(reply) for reply in replies[:9]] == [LEGACY.value_bytes - 1] * 9, (
@@ -361,7 +360,7 @@ def test_replies_count_against_what_one_entry_may_do_below_level_4():
 @pytest.mark.slow
 def test_sums_of_enormous_numbers_count_against_what_one_entry_may_do_below_level_4():
     """Each takes milliseconds, and an entry full of them would stop all nodes for longer than that."""
-    fed = Fed(TYPES)
+    fed = Fed(3)
     replies = fed.batch(*["INCRBYFLOAT k 1e4900", "DEL k"] * 200)
     assert replies[0] != TRY_AGAIN
     assert replies[-1] == TRY_AGAIN

@@ -12,7 +12,7 @@ from balsadb.errors import InvariantError
 from balsadb.kv.apply.machine import Origin, StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import STATE_VERSION_WITHOUT_USERS, decode_metadata
+from balsadb.kv.store.metadata import decode_metadata
 from kv.conftest import write
 from kv.some_log import MEMBERS, SomeLog
 
@@ -69,7 +69,7 @@ def test_a_checkpoint_holds_all_replicated_state_besides_the_keys_as_of_its_inde
     origins, digests = deepcopy(machine.origins), dict(machine.state.digests.kept)
     LOG.apply(machine, 60)
     assert (machine.applied_term, machine.members) != (before[0], before[2])
-    assert (checkpoint.metadata.index, checkpoint.metadata.version) == (35, STATE_VERSION_WITHOUT_USERS)
+    assert (checkpoint.metadata.index, checkpoint.metadata.version) == (35, 10)
     found = StateMachine(())
     write_all(machine, base)
     found.restore(base, decode_metadata(base.data))

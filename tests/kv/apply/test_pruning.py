@@ -8,7 +8,7 @@ import random
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.features import NEWEST, SOUND
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.state.steps import VISIT_WORK
 from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
@@ -62,7 +62,7 @@ def run_pass(timed: Timed) -> None:
         assert isinstance(timed.do(PRUNE), int)
 
 
-@pytest.mark.parametrize(("level", "left"), [(SOUND, 2), (NEWEST, 0)])
+@pytest.mark.parametrize(("level", "left"), [(7, 2), (NEWEST, 0)])
 @pytest.mark.parametrize("cause", ["CONFIG.SET maxmemory 1gb", "RPUSH list item", "SWAPDB 0 1"])
 def test_a_write_that_reads_the_old_record_deletes_its_entry(cause, level, left):
     timed = Timed(level)
@@ -146,7 +146,7 @@ def test_passes_among_random_writes(seed):
         line = rng.choice(RARE if rng.random() < 0.01 else writes)
         return line.format(key=key, other=other, at=at, long="v" * 40)
 
-    do(f"RAFT.LEVEL {SOUND}")
+    do(f"RAFT.LEVEL {7}")
     for turn in range(400):
         time_ms += rng.choice((0, 0, 1, 4))
         if turn == 50:

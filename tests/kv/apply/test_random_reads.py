@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.features import LENIENT, NEWEST
+from balsadb.kv.protocol.features import NEWEST
 from kv.conftest import Fed, at_level, plain, words
 
 ITEMS = [b"%d" % number for number in range(200)]
@@ -66,4 +66,4 @@ def test_a_logged_script_draws_anew_for_each_command_from_level_7_on(call):
     drawn = one.do(script)
     assert len(set(drawn)) > 15
     assert other.do(script) == drawn
-    assert filled(level=LENIENT).do(script) == drawn[:1] * 20
+    assert filled(level=6).do(script) == drawn[:1] * 20

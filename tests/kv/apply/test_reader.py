@@ -6,7 +6,6 @@ import pytest
 
 from balsadb.kv.apply.runners import LOGGED, READS
 from balsadb.kv.protocol.errors import READ_FAILED
-from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
 from balsadb.kv.protocol.limits import Limits
 from kv.conftest import Fed, words
 
@@ -14,7 +13,7 @@ GET_IN_SCRIPT = [b"EVAL_RO", b"return redis.call('GET', '7')", b"0"]
 DATA = ["SET string 1 EX 100", "RPUSH list a b", "HSET hash f v", "XADD stream 1-1 f v"]
 
 
-@pytest.mark.parametrize("level", [ROBUST, TRANSPARENT])
+@pytest.mark.parametrize("level", [4, 5])
 def test_the_checksum_does_not_depend_on_a_script_that_reads_between_writes(level):
     origin, other = Fed(level), Fed(level)
     writes = [f"SET {number} 1" for number in range(1_500)]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from balsadb.kv.protocol.batch_types import Caller
-from balsadb.kv.protocol.features import ROBUST
 from kv.conftest import Fed, words
 
 TRANSACTION = "EXEC 2", "SET k v", "CONFIG.SET maxmemory-policy allkeys-lru"
@@ -15,7 +14,7 @@ def policy(fed: Fed) -> bytes:
 
 def test_it_runs_from_level_5_on(fed):
     assert (fed.batch(*TRANSACTION), policy(fed)) == ([["+OK", "+OK"]], b"allkeys-lru")
-    older = Fed(ROBUST)
+    older = Fed(4)
     [[_, refusal]] = older.batch(*TRANSACTION)
     assert (refusal.startswith("-ERR unknown command"), policy(older)) == (True, b"noeviction")
 

@@ -7,7 +7,6 @@ from balsadb.kv.apply.splitting import after_split, encode_catalog
 from balsadb.kv.commands.crossing import set_map
 from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.batch_types import SelectedCaller
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.shard_map import Shard, ShardMap, decode_map, encode_map
 from balsadb.kv.store.metadata import decode_metadata, encode_metadata
 from kv.conftest import Fed, plain, words
@@ -187,7 +186,7 @@ def test_malformed_commands_change_nothing(parent, arguments):
 
 
 def test_below_its_feature_level_the_command_is_unknown():
-    assert Fed(ROBUST).do("RAFT.SHARD JOIN family cache 4 p:4 c:4").startswith("-ERR unknown command")
+    assert Fed(4).do("RAFT.SHARD JOIN family cache 4 p:4 c:4").startswith("-ERR unknown command")
 
 
 def test_a_state_without_shards_is_stored_as_before(parent):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.features import LEVEL_8, SOUND
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, Limits
 from balsadb.kv.protocol.wrappers import wrap_transaction
 from balsadb.kv.state.removals import Removals
@@ -117,7 +116,7 @@ def test_a_key_that_came_and_went_has_changed(fed, commands, went_before):
 
 @pytest.mark.parametrize("commands", CAME_AND_WENT, ids=str)
 def test_below_level_8_all_missing_keys_are_alike_as_in_release_0_7_0(commands):
-    fed = Fed(SOUND)
+    fed = Fed(7)
     for command in commands:
         fed.do(command)
     assert version(fed, "k") == b"0"
@@ -125,10 +124,10 @@ def test_below_level_8_all_missing_keys_are_alike_as_in_release_0_7_0(commands):
 
 
 def test_a_watch_outlives_the_rise_to_level_8():
-    fed = Fed(SOUND)
+    fed = Fed(7)
     fed.batch("MSET k 1 gone 1 other 1", "DEL gone")
     seen = {key: version(fed, key) for key in ("k", "gone")}
-    fed.do(f"RAFT.LEVEL {LEVEL_8}")
+    fed.do(f"RAFT.LEVEL {8}")
     fed.do("DEL other")
     assert [execute(fed, *one) for one in seen.items()] == [["+OK"], ["+OK"]]
 

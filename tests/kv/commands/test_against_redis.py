@@ -17,7 +17,7 @@ from balsadb.kv.commands.describe import describe
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.commands.table import COMMANDS, Kind, lookup
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.features import NEWEST, PLAIN
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import OK, QUEUED, Reply
 from balsadb.resp.decode import encode_command
@@ -183,7 +183,7 @@ DRAWN = [
     and b"." not in name
     and name not in ELSEWHERE
     and command.group != b"sessions"
-    and command.level == PLAIN  # the others: test_types_against_redis.py
+    and command.level == 1  # the others: test_types_against_redis.py
 ]
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata, encode_metadata
 from kv.conftest import Fed
@@ -45,5 +44,5 @@ def test_a_bad_setting_changes_none(fed, rest):
 
 
 def test_there_are_no_settings_below_level_4():
-    fed = Fed(TYPES)
+    fed = Fed(3)
     assert fed.do("CONFIG.SET script-max-steps 100000").startswith("-ERR unknown command")

@@ -7,7 +7,6 @@ import random
 import pytest
 from redis import Redis
 
-from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.reply import Pairs
 from balsadb.kv.rdb.checksum import _TABLE, checksum
 from balsadb.kv.rdb.payload import seal, unseal
@@ -62,13 +61,13 @@ def test_payloads_of_redis_are_read(fed, name):
 
 @pytest.mark.parametrize("name", LATER)
 def test_payloads_of_redis_8_and_valkey_9_are_read_from_level_4_on(name):
-    fed = Fed(TYPES)
+    fed = Fed(3)
     text, reading, expected = LATER[name]
     payload = bytes.fromhex(text)
     assert restore(fed, payload) == "-ERR DUMP payload version or checksum are wrong"
     if "stream" in name or name == "Valkey 9.1 hash with deadlines":  # forms that Redis 7.4 lacks
         assert restore(fed, seal(unseal(payload), 12)) == "-ERR Bad data format"
-    fed.do(f"RAFT.LEVEL {ROBUST}")
+    fed.do(f"RAFT.LEVEL {4}")
     assert restore(fed, payload) == "+OK"
     assert read(fed, reading) == expected
     assert restore(fed, fed.read("DUMP k"), b"REPLACE") == "+OK"
@@ -77,10 +76,10 @@ def test_payloads_of_redis_8_and_valkey_9_are_read_from_level_4_on(name):
 
 @pytest.mark.parametrize("name", LATER_FUNCTIONS)
 def test_so_are_their_functions(name):
-    fed = Fed(TYPES)
+    fed = Fed(3)
     command = [b"FUNCTION", b"RESTORE", bytes.fromhex(LATER_FUNCTIONS[name])]
     assert fed.do(command) == "-ERR DUMP payload version or checksum are wrong"
-    fed.do(f"RAFT.LEVEL {ROBUST}")
+    fed.do(f"RAFT.LEVEL {4}")
     assert (fed.do(command), fed.do("FCALL f 0")) == ("+OK", 7)
 
 
@@ -96,12 +95,12 @@ def test_a_type_means_what_the_version_says(fed):
 def test_the_versions_of_redis_8_10_and_valkey_9_2_need_level_5(fed, version):
     payload = seal(b"\0\1v", version)
     assert restore(fed, payload) == "+OK"
-    assert restore(Fed(ROBUST), payload) == "-ERR DUMP payload version or checksum are wrong"
+    assert restore(Fed(4), payload) == "-ERR DUMP payload version or checksum are wrong"
 
 
 @pytest.mark.parametrize("body", TEMPLATED)
 def test_a_hash_with_a_template_needs_level_5(fed, body):
-    assert restore(Fed(ROBUST), seal(body, 14)) == restore(fed, seal(body, 81)) == "-ERR Bad data format"
+    assert restore(Fed(4), seal(body, 14)) == restore(fed, seal(body, 81)) == "-ERR Bad data format"
     for damaged in *(body[:size] for size in range(len(body))), body + b"\1x", body[:1] + b"\2" + body[2:]:
         assert restore(fed, seal(damaged, 15)) == "-ERR Bad data format"
     assert restore(fed, seal(body, 15)) == "+OK"
@@ -116,9 +115,9 @@ def test_a_hash_with_a_template_needs_level_5(fed, body):
     ],
 )
 def test_zipmaps_and_key_metadata_are_read_from_level_4_on(body, reading, expected):
-    fed = Fed(TYPES)
+    fed = Fed(3)
     assert restore(fed, seal(body, 12)) == "-ERR Bad data format"
-    fed.do(f"RAFT.LEVEL {ROBUST}")
+    fed.do(f"RAFT.LEVEL {4}")
     assert (restore(fed, seal(body, 12)), read(fed, reading)) == ("+OK", expected)
 
 

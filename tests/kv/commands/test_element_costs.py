@@ -12,7 +12,6 @@ import pytest
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.store.checkpoint import SLICE_KEYS
 from balsadb.kv.store.key_encoding import NAMED
 from balsadb.kv.store.lazy_free import PAGE_WORK
@@ -57,7 +56,7 @@ def write_checkpoint(machine: StateMachine, base: MemoryBackend) -> MemoryBatch:
 def stored(kind: str, elements: int) -> MemoryBackend:
     """Return a state on disk with one collection and another key."""
     machine, base = StateMachine([1]), MemoryBackend()
-    commands = [[RAISE_LEVEL, b"%d" % TYPES], [b"SET", b"other", b"value"], filled(kind, elements)]
+    commands = [[RAISE_LEVEL, b"%d" % 3], [b"SET", b"other", b"value"], filled(kind, elements)]
     assert machine.apply_commands(1, 1, 1, encode_batch(1, 1, 1, commands)).ran
     write_checkpoint(machine, base)
     return base

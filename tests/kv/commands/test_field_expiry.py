@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
 from balsadb.kv.protocol.reply import MapReply, Reply
 from kv.conftest import at_level
+from kv.old_batches import encode_batch
 
 
 def at(machine: StateMachine, time_ms: int, *commands: str) -> list[Reply]:

@@ -5,7 +5,6 @@ import tracemalloc
 
 import pytest
 
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import CURRENT
 from balsadb.kv.protocol.reply import decode_reply, encode_reply
 from balsadb.resp import encode
@@ -105,10 +104,10 @@ def test_the_content_enters_the_running_checksum():
 
 def test_an_older_level_knows_nothing_of_documents(fed):
     fed.do("JSON.SET k $ 1")
-    older = Fed(ROBUST)
+    older = Fed(4)
     assert older.do([b"RESTORE", b"k", b"0", fed.read("DUMP k")]) == "-ERR Bad data format"
     for rule in b"+@json", b"+@search", b"+json.get", b"+json.debug|memory":
-        assert older.machine.users.change(b"u", [rule], b"salt", 1, ROBUST) is not None
+        assert older.machine.users.change(b"u", [rule], b"salt", 1, 4) is not None
         assert fed.machine.users.change(b"u", [rule], b"salt", 1) is None
     older.do("HSET h f v")
     assert len(older.machine.databases.kinds[0]) == 6

@@ -5,13 +5,14 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.features import AGREED, NEWEST, ROBUST, TYPES
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
 from balsadb.kv.store.pages import ITEM_BYTES, PAGE_BYTES, UNKNOWN, Collection, Leaf
 from balsadb.kv.types import sizes
 from kv.commands.test_element_costs import write_checkpoint
 from kv.conftest import Fed
+from kv.old_batches import LEVELS
 
 LARGE = 1_000_000
 ADD = {
@@ -42,7 +43,7 @@ def restart(fed: Fed) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ADD)
-@pytest.mark.parametrize("level", AGREED)
+@pytest.mark.parametrize("level", LEVELS)
 def test_few_large_elements_among_many_small_ones_count(kind, level):
     fed = Fed(level)
     fill(fed, kind)
@@ -82,7 +83,7 @@ def test_the_count_follows_every_change():
 
 
 def test_older_members_get_the_figure_and_the_records_that_they_know():
-    fed = Fed(TYPES)
+    fed = Fed(3)
     fed.batch(*[[b"RPUSH", b"key", b"x" * LARGE]] * 5)
     assert fed.do("MEMORY USAGE key") == 21_443
     assert len(fed.data()[b"key"][0].plain()) == 7
@@ -91,9 +92,9 @@ def test_older_members_get_the_figure_and_the_records_that_they_know():
 
 @pytest.mark.slow
 def test_a_collection_of_before_the_upgrade_is_counted_once_it_has_been_small():
-    fed = Fed(TYPES)
+    fed = Fed(3)
     fill(fed, "list")
-    fed.do(f"RAFT.LEVEL {ROBUST}")
+    fed.do(f"RAFT.LEVEL {4}")
     fill(fed, "list")
     assert fed.data()[b"key"][0].item_bytes == UNKNOWN
     fed.do("LTRIM key 0 0")
@@ -110,9 +111,7 @@ class CountingBase(MemoryBackend):
 
 
 @pytest.mark.patches
-@pytest.mark.parametrize(
-    ("level", "room", "most"), [(ROBUST, 2**30, 1), (TYPES, 2**30, 17), (TYPES, 30_000, 5)]
-)
+@pytest.mark.parametrize(("level", "room", "most"), [(4, 2**30, 1), (3, 2**30, 17), (3, 30_000, 5)])
 def test_it_reads_a_bounded_part_of_the_collection(monkeypatch, level, room, most):
     monkeypatch.setattr(sizes, "READ_BYTES_MAX", room)
     fed, base = Fed(level), CountingBase()

@@ -8,15 +8,11 @@ import pytest
 import xxhash
 
 from balsadb.kv.apply.permissions import Permissions
-from balsadb.kv.commands.new_options import has_new_option
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.features import ROBUST, TYPES
-from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from kv.conftest import Fed, words
 from kv.transcript import FOLDER, Machine, answered
-from replica.rig import Rig
 
-NEW_COMMANDS = [command.name for command in COMMANDS.values() if command.level == ROBUST]
+NEW_COMMANDS = [command.name for command in COMMANDS.values() if command.level == 4]
 SYNTAX = "-ERR syntax error"
 BAD_ID = "-ERR Invalid stream ID specified as stream command argument"
 NEW_OPTIONS = {
@@ -29,12 +25,6 @@ NEW_OPTIONS = {
     "XREADGROUP GROUP g c COUNT 1 CLAIM 0 STREAMS s >": SYNTAX,
 }
 """Each with the reply of release 0.3.0."""
-LOOKALIKES = [
-    "BITOP AND ONE DIFF",
-    "SET IFNE IFNE IFEQ IFNE",
-    "XADD ACKED MAXLEN 5 * ACKED IDMP",
-    "XREADGROUP GROUP CLAIM CLAIM STREAMS CLAIM >",
-]
 
 
 @pytest.mark.parametrize("name", sorted(path.name for path in FOLDER.iterdir()))
@@ -45,7 +35,7 @@ def test_replies_and_events_are_those_of_the_real_server(name):
 
 @pytest.mark.parametrize("name", NEW_COMMANDS)
 def test_below_level_4_a_new_command_is_as_unknown_as_any_other(name):
-    fed = Fed(TYPES)
+    fed = Fed(3)
 
     def replies(name):
         call = [name, *[b"1"] * (abs(COMMANDS[known].arity) - 1)]
@@ -66,28 +56,11 @@ def test_below_level_4_a_new_command_is_as_unknown_as_any_other(name):
 
 @pytest.mark.parametrize(("line", "legacy"), NEW_OPTIONS.items())
 def test_below_level_4_a_new_option_is_rejected_as_before(line, legacy):
-    fed = Fed(TYPES)
+    fed = Fed(3)
     fed.do("XGROUP CREATE s g 0 MKSTREAM")
     assert fed.do(line) == legacy
     fed.do("RAFT.LEVEL 4")
     assert not str(fed.do(line)).startswith("-")
-
-
-@pytest.mark.parametrize("line", LOOKALIKES)
-def test_an_argument_that_looks_like_a_new_option_is_none(line):
-    assert not has_new_option(words(line)[0], words(line))
-
-
-@pytest.mark.parametrize("line", [*NEW_OPTIONS, "HGETDEL h FIELDS 1 f", "ONCE id 1 1 BITOP ONE r a"])
-def test_a_client_is_told_that_a_member_is_too_old(line):
-    rig = Rig(1, (1,), level=0)
-    rig.replica.levels[1] = 3
-    rig.lead()
-    rig.tick(3)
-    request = Request(ConnectionOrder(), RequestKind.WRITE, [words(line)], (), 1, len(line))
-    rig.replica.submit(request)
-    rig.turn()
-    assert request.replies[0].text.startswith(b"TRYAGAIN node 1 runs an older version")
 
 
 def test_the_keys_of_msetex_are_every_second_argument():
@@ -105,4 +78,4 @@ def test_a_condition_on_the_value_needs_the_permission_to_read():
     for line in ("SET a 1 IFNE 2", "SET a 1 IFDEQ 2", "DELEX a IFEQ 1", "DELIFEQ a 1"):
         assert writer.refuse(words(line)) is not None
     assert writer.refuse(words("DELEX a")) is None
-    assert writer.refuse(words("SET a 1 IFNE 2"), TYPES) is None  # older members get to the syntax error
+    assert writer.refuse(words("SET a 1 IFNE 2"), 3) is None  # older members get to the syntax error

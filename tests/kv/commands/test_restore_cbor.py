@@ -8,7 +8,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import TRANSPARENT
 from balsadb.kv.rdb.cbor import to_json
 from balsadb.kv.rdb.reader import UNLIMITED, BadPayloadError
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
@@ -32,7 +31,7 @@ def test_a_document_is_restored_and_dumped_as_text(fed):
 
 @pytest.mark.parametrize("cbor", [CBOR, b"\xff", b"\x81" * 200])
 def test_level_5_refuses_it_as_a_value_of_an_unknown_module(cbor):
-    fed = Fed(TRANSPARENT)
+    fed = Fed(5)
     fed.do("SET k before")
     assert restore(fed, cbor) == "-ERR Bad data format"
     assert fed.read("GET k") == b"before"

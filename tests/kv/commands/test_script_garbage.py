@@ -8,7 +8,6 @@ import tracemalloc
 
 import pytest
 
-from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
 from balsadb.kv.state import libraries, scripts
 from balsadb.lua import Script
 from balsadb.lua.compiler.loader import Chunk
@@ -60,9 +59,9 @@ def _frozen_heap():
 @pytest.mark.parametrize("name", GARBAGE)
 def test_a_script_that_holds_little_runs_as_at_level_4(name):
     argv = [b"EVAL", garbage_script(name, 3 * LIMIT), b"0"]
-    expected = Fed(ROBUST).do(argv)
+    expected = Fed(4).do(argv)
     assert isinstance(expected, list)
-    assert "allocated more than" in limited(TRANSPARENT).do(argv)
+    assert "allocated more than" in limited(5).do(argv)
     assert limited().do(argv) == expected
 
 
@@ -169,7 +168,7 @@ def test_garbage_keeps_its_serial_numbers():
         "local t = {} local function all() return {tostring(t), tostring(cjson.encode), tostring(string), "
         "tostring(cjson.null), tostring(type), tostring({})} end all() churn() return all()"
     )
-    assert limited().do(argv) == Fed(ROBUST).do(argv)
+    assert limited().do(argv) == Fed(4).do(argv)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.state.libraries import Libraries
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.store.memory_backend import MemoryBackend
@@ -57,7 +57,7 @@ def test_the_cache_holds_more_bytes_from_level_4_on(level, kept):
 
 
 def test_a_script_that_was_compiled_at_level_4_is_too_long_when_the_log_is_replayed_at_level_3():
-    fed = Fed(TYPES)
+    fed = Fed(3)
     script = [b"EVAL", b"return 1 --" + b"x" * 200_000, b"0"]
     metadata, sequence = fed.machine.freeze().metadata, fed.sequence
     assert fed.batch("RAFT.LEVEL 4", script)[1] == 1
@@ -67,7 +67,7 @@ def test_a_script_that_was_compiled_at_level_4_is_too_long_when_the_log_is_repla
 
 
 def test_a_long_branch_costs_nothing_unless_it_is_taken_from_level_4_on():
-    fed = Fed(TYPES)
+    fed = Fed(3)
     body = (
         b"if #redis.call('ECHO', '') > 0 then return {1, 2, 3, 4, 5, 6, 7, 8, 9} end return os.clock() * 5e6"
     )

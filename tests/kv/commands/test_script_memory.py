@@ -6,7 +6,6 @@ import tracemalloc
 
 import pytest
 
-from balsadb.kv.protocol.features import LENIENT, ROBUST, TRANSPARENT
 from balsadb.lua.runtime import run
 from kv.conftest import Fed
 
@@ -15,7 +14,7 @@ ENDED = f"-ERR script ended because it allocated more than {LIMIT} bytes; nothin
 START = "local t, n, s = {}, 0, ('x'):rep(1000) while true do n = n + 1 "
 
 
-@pytest.fixture(params=[pytest.param(TRANSPARENT, marks=pytest.mark.extra), LENIENT])
+@pytest.fixture(params=[pytest.param(5, marks=pytest.mark.extra), 6])
 def fed(request) -> Fed:
     fed = Fed(request.param)
     assert fed.do("CONFIG.SET script-max-memory 1mb script-max-steps 2000000") == "+OK"
@@ -94,7 +93,7 @@ def test_work_that_keeps_no_memory_does_not_count(fed, body):
     assert fed.do([b"EVAL", source.encode(), b"0"]) == 1
 
 
-@pytest.mark.parametrize("fed", [TRANSPARENT], indirect=True)
+@pytest.mark.parametrize("fed", [5], indirect=True)
 def test_the_count_is_a_replicated_format(fed):
     """A string of 1,000 bytes, two tables with three elements, a function, an upvalue and a written key."""
     source = (
@@ -114,7 +113,7 @@ def test_functions_and_reads_have_the_limit_too(fed):
 
 
 def test_level_4_has_neither_the_setting_nor_the_limit():
-    fed, script = Fed(ROBUST), [b"EVAL", b"return #('x'):rep(2e6)", b"0"]
+    fed, script = Fed(4), [b"EVAL", b"return #('x'):rep(2e6)", b"0"]
     assert fed.do("CONFIG.SET script-max-memory 1mb") == "-ERR syntax error"
     fed.machine.state.settings.script_memory, default = LIMIT, fed.machine.state.settings.script_memory
     try:

@@ -15,43 +15,44 @@ from pathlib import Path
 import pytest
 
 from balsadb.kv.commands.scripting import DIRECT
-from balsadb.kv.protocol.features import AGREED, LENIENT, LEVEL_8, NEWEST, ROBUST, TRANSPARENT, TYPES
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.types import btree
+from kv.old_batches import LEVELS
 from kv.script_steps import Meter, measure_again
 
 STEPS = Path(__file__).parents[1] / "steps"
 
 
 def golden(level: int) -> list[str]:
-    lines = (STEPS / f"level_{min(level, ROBUST)}.txt").read_text().splitlines()
-    changed = (STEPS / "level_8.txt").read_text().splitlines() if level >= LEVEL_8 else []
+    lines = (STEPS / f"level_{min(level, 4)}.txt").read_text().splitlines()
+    changed = (STEPS / "level_8.txt").read_text().splitlines() if level >= 8 else []
     by_case = {line.split(maxsplit=3)[3]: line for line in changed}
     return [by_case.get(line.split(maxsplit=3)[3], line) for line in lines]
 
 
 def added(level: int) -> list[str]:
     """Return the lines of the commands that level 5 has added."""
-    return (STEPS / f"level_{min(level, LENIENT)}.txt").read_text().splitlines()
+    return (STEPS / f"level_{min(level, 6)}.txt").read_text().splitlines()
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("level", range(TRANSPARENT, NEWEST + 1))
+@pytest.mark.parametrize("level", range(5, NEWEST + 1))
 def test_documents_and_searches_take_their_steps(level):
     assert measure_again(level, added(level)) == added(level)
 
 
 @pytest.mark.extra
 @pytest.mark.slow
-@pytest.mark.parametrize("level", AGREED)
+@pytest.mark.parametrize("level", LEVELS)
 def test_scripts_take_the_steps_of_their_feature_level(level):
     pairs = zip(measure_again(level, golden(level)), golden(level), strict=True)
     changed = [line for line, was in pairs if line != was]
-    assert [line for line in changed if level <= ROBUST or not re.search(" (SCRIPT|FUNCTION) ", line)] == []
+    assert [line for line in changed if level <= 4 or not re.search(" (SCRIPT|FUNCTION) ", line)] == []
 
 
-@pytest.mark.parametrize("level", AGREED)
+@pytest.mark.parametrize("level", LEVELS)
 def test_every_command_of_scripts_has_a_pinned_price(level):
-    pinned = {line.split()[3].encode() for line in golden(level) + added(TRANSPARENT)}
+    pinned = {line.split()[3].encode() for line in golden(level) + added(5)}
     assert {command.name for command in DIRECT.values() if command.level <= level} <= pinned
 
 
@@ -64,23 +65,23 @@ def test_every_command_of_scripts_has_a_pinned_price(level):
 def test_the_size_of_pages_changes_nothing_at_level_4(monkeypatch, leaf, branch, size):
     for name, value in ("LEAF_ITEMS", leaf), ("BRANCH_ITEMS", branch), ("NODE_BYTES", size):
         monkeypatch.setattr(btree, name, value)
-    assert measure_again(ROBUST, golden(ROBUST)) == golden(ROBUST)
-    ranges = [line for line in golden(TYPES) if "LRANGE" in line]
-    assert measure_again(TYPES, ranges) != ranges
+    assert measure_again(4, golden(4)) == golden(4)
+    ranges = [line for line in golden(3) if "LRANGE" in line]
+    assert measure_again(3, ranges) != ranges
 
 
 def test_a_command_with_the_same_reply_has_the_same_price_on_keys_of_any_size():
     prices: dict[tuple[str, str], set[str]] = {}
-    for line in golden(ROBUST):
+    for line in golden(4):
         price, _, reply, case = line.split(maxsplit=3)
         prices.setdefault((case.replace("+", ""), reply), set()).add(price)
-    assert len(prices) < len(golden(ROBUST)) - 100
+    assert len(prices) < len(golden(4)) - 100
     assert {case: found for case, found in prices.items() if len(found) > 1} == {}
 
 
 @pytest.fixture(scope="module")
 def meter() -> Meter:
-    meter = Meter(ROBUST)
+    meter = Meter(4)
     meter.run([b"CONFIG.SET", b"script-max-steps", b"4000000"])
     return meter
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.commands.streams import find
-from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.store.pages import decode_page
 from balsadb.kv.types import streams
 from kv.conftest import Fed
@@ -185,7 +184,7 @@ def test_memory_usage_is_that_of_the_stream_as_it_is_read_from_disk(fed):
     ],
 )
 def test_a_lag_is_never_negative_from_level_4_on(change, lag, legacy):
-    fed = Fed(TYPES)
+    fed = Fed(3)
     fill(fed, "s", 5)
     fed.batch("XGROUP CREATE s g 0", change)
     assert fed.read("XINFO GROUPS s")[0][b"lag"] == legacy

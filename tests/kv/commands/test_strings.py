@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LEGACY
 from kv.conftest import Fed
 
@@ -109,7 +109,7 @@ def test_keys_and_values_are_any_bytes(fed, value):
     assert fed.do([b"APPEND", value, value]) == 2 * len(value)
 
 
-@pytest.mark.parametrize("level", [TYPES, NEWEST])
+@pytest.mark.parametrize("level", [3, NEWEST])
 def test_the_longest_key_and_value_and_one_byte_more(level):
     fed = Fed(level)
     fed.machine.scale_limits(LEGACY)  # the newest level's are too large for a quick test
@@ -128,7 +128,7 @@ def test_the_longest_key_and_value_and_one_byte_more(level):
     assert fed.do([b"DEL", key + b"k"]) == 0
 
 
-@pytest.mark.parametrize("level", [TYPES, NEWEST])
+@pytest.mark.parametrize("level", [3, NEWEST])
 def test_a_short_command_can_not_ask_for_a_huge_reply(level):
     fed = Fed(level)
     fed.machine.scale_limits(LEGACY)  # the newest level's are too large for a quick test

@@ -14,7 +14,7 @@ from balsadb.kv.protocol.batch import (
     decode_batch,
     encode_batch,
 )
-from balsadb.kv.protocol.batch_types import Batch
+from balsadb.kv.protocol.batch_types import SelectedBatch
 
 NUMBERS = st.integers(1, 2**62)
 COMMANDS = st.lists(st.lists(st.binary(max_size=40), max_size=5), max_size=8)
@@ -22,7 +22,9 @@ COMMANDS = st.lists(st.lists(st.binary(max_size=40), max_size=5), max_size=8)
 
 @given(NUMBERS, NUMBERS, NUMBERS, COMMANDS)
 def test_a_batch_comes_back_as_it_was(node, boot, sequence, commands):
-    assert decode_batch(encode_batch(node, boot, sequence, commands)) == Batch(node, boot, sequence, commands)
+    assert decode_batch(encode_batch(node, boot, sequence, commands)) == SelectedBatch(
+        node, boot, sequence, commands, []
+    )
 
 
 def test_an_unknown_version_stops_the_node_with_a_sentence():

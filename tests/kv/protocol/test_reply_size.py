@@ -6,7 +6,6 @@ from typing import get_args, get_origin
 
 import pytest
 
-from balsadb.kv.protocol.features import AGREED, ROBUST
 from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.protocol.reply import (
     Blocked,
@@ -30,6 +29,7 @@ from balsadb.kv.protocol.reply_size import held_bytes, reply_bytes, value_bytes
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.clients.net.reply_weight import unread_bytes
 from kv.conftest import Fed
+from kv.old_batches import LEVELS
 
 LONG = b"x" * 1_000
 SIZES: list[tuple[Reply, int, int, int]] = [
@@ -75,10 +75,10 @@ def test_an_unread_reply_of_xread_counts_with_its_entries(fed):
     assert unread_bytes([request])[0] > len(LONG)
 
 
-@pytest.mark.parametrize("level", AGREED)
+@pytest.mark.parametrize("level", LEVELS)
 def test_empty_items_count_in_a_transaction_from_level_4_on(level):
     fed = Fed(level)
     fed.machine._space.features.limits = Limits(reply_bytes=10_000)
     fed.do([b"RPUSH", b"l", *[b""] * 100])
     [reply] = fed.batch("EXEC 10", *["LRANGE l 0 -1"] * 10)
-    assert isinstance(reply, str) == (level >= ROBUST)
+    assert isinstance(reply, str) == (level >= 4)

@@ -5,7 +5,7 @@ import pytest
 from balsadb.errors import CommandError
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch_types import Caller
-from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
+from balsadb.kv.protocol.features import NEWEST
 from kv.conftest import Fed, plain
 
 ERRORS = {
@@ -26,7 +26,7 @@ def filled(level=NEWEST):
 @pytest.mark.parametrize(("command", "text"), ERRORS.items())
 def test_an_error_has_redis_stacks_text_and_keeps_its_old_one_in_the_clerk(command, text):
     assert filled().do(command) == f"-{text}"
-    assert filled(TRANSPARENT).do(command) == f"-ERR {text}" == f"-{CommandError(text)}"
+    assert filled(5).do(command) == f"-ERR {text}" == f"-{CommandError(text)}"
     assert CommandError(text).code == "ERR"
 
 
@@ -34,7 +34,7 @@ def test_a_missing_index_has_both_wordings_unless_it_is_dropped(fed):
     old = "-ERR Unknown index name 'i': no such index"
     assert set(fed.batch("FT.DROPINDEX i", "FT.DROPINDEX i DD")) == {"-Unknown index name"}
     assert "no such index" in str(CommandError("Unknown index name"))
-    assert Fed(TRANSPARENT).do("FT.DROPINDEX i") == old
+    assert Fed(5).do("FT.DROPINDEX i") == old
     assert set(fed.batch("FT.INFO i", "FT.SEARCH i *", "FT.ALIASADD a i", "FT.ALTER i SCHEMA ADD t TAG")) == {
         old
     }
@@ -51,7 +51,7 @@ def test_info_has_its_values_where_node_redis_4_reads_them():
 
 
 def test_info_keeps_the_fields_of_level_5():
-    old = filled(TRANSPARENT).read("FT.INFO i")
+    old = filled(5).read("FT.INFO i")
     new = filled().read("FT.INFO i")
     assert len(old) == 12
     assert {name for name in old if old[name] != new[name]} <= {"+total_index_memory_sz_mb"}
@@ -77,7 +77,7 @@ def test_info_names_the_last_failure_only_to_a_user_who_may_read_its_key():
 
 
 def test_info_names_the_tokenizer_and_whether_an_index_waits_for_its_conversion():
-    old = filled(TRANSPARENT)
+    old = filled(5)
     old.do([RAISE_LEVEL, b"%d" % NEWEST])
     names = "+tokenizer", "+converting", "+percent_converted"
     assert [old.read("FT.INFO i")[name] for name in names] == [b"ascii", 1, 0]
@@ -92,7 +92,7 @@ def test_the_filters_of_langchain_js_are_understood_from_level_6_on(query, keys)
     commands = ["FT.CREATE i SCHEMA m.t AS t TAG", "HSET a m.t x", "HSET b m.t y", "HSET c m.t z"]
     commands.append(f"FT.SEARCH i {query} NOCONTENT")
     assert Fed().batch(*commands)[-1][1:] == keys.split()
-    assert Fed(TRANSPARENT).batch(*commands)[-1].startswith("-ERR")
+    assert Fed(5).batch(*commands)[-1].startswith("-ERR")
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_the_filters_of_langchain_js_are_understood_from_level_6_on(query, keys)
         (NEWEST, b"1", b"@t:'the'", b""),
         (NEWEST, b"1", b"'dry river'", b"a"),
         (NEWEST, b"2", b"@t:'dry river'", b"a"),
-        (TRANSPARENT, b"1", b"@t:'dry river'", b"a"),
+        (5, b"1", b"@t:'dry river'", b"a"),
     ],
 )
 def test_the_single_quotes_of_redis_om_make_no_phrase(level, dialect, query, keys):

@@ -2,7 +2,6 @@
 
 import pytest
 
-from balsadb.kv.protocol.features import SOUND
 from kv.conftest import Fed
 
 TOO_DEEP = "nested 128 levels deep"
@@ -36,7 +35,7 @@ def test_an_expression_may_be_nested_128_levels_deep(fed):
 
 
 def test_at_an_older_level_the_innermost_condition_is_a_level():
-    assert TOO_DEEP in indexed(Fed(SOUND)).read(search("(" * 128 + "@n:[1 1]" + ")" * 128))
+    assert TOO_DEEP in indexed(Fed(7)).read(search("(" * 128 + "@n:[1 1]" + ")" * 128))
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ from collections import defaultdict
 
 import pytest
 
-from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import CURRENT, STEP_WORK
 from balsadb.kv.search import catalog, layout
 from balsadb.kv.search.index import Index
@@ -186,7 +186,7 @@ def test_a_full_segment_is_merged_and_compacted_in_short_steps():
 
 
 def test_an_old_index_is_converted_beside_writes_and_restarts():
-    library = Library(TRANSPARENT)
+    library = Library(5)
     for _ in range(80):
         library.change()
     library.write(b"empty", [])
@@ -206,7 +206,7 @@ def test_an_old_index_is_converted_beside_writes_and_restarts():
     library.check_nothing_is_left_without_documents()
 
 
-@pytest.mark.parametrize("level", [TRANSPARENT, NEWEST])
+@pytest.mark.parametrize("level", [5, NEWEST])
 def test_halving_the_memory_limit_evicts_about_half_of_the_texts(level):
     library = Library(level, dataclasses.replace(CURRENT, segment_texts=25))
     databases = library.machine.databases
@@ -224,7 +224,7 @@ def test_halving_the_memory_limit_evicts_about_half_of_the_texts(level):
 
 
 def test_an_index_keeps_its_tokenizer_until_it_is_created_again():
-    library = Library(TRANSPARENT)
+    library = Library(5)
     library.do(f"RAFT.LEVEL {NEWEST}")
     library.do("FT.ALTER i SCHEMA ADD title TEXT")
     assert (library.index.tokenizer, library.settle()) == (ASCII, [])
@@ -232,7 +232,7 @@ def test_an_index_keeps_its_tokenizer_until_it_is_created_again():
     assert (library.index.tokenizer, library.settle()) == (UNICODE, [])
 
 
-@pytest.mark.parametrize("level", [TRANSPARENT, NEWEST])
+@pytest.mark.parametrize("level", [5, NEWEST])
 def test_an_undone_transaction_leaves_no_trace_in_the_segments(level):
     library = Library(level, dataclasses.replace(TINY, change_bytes=50_000))
     for _ in range(40):

@@ -5,7 +5,6 @@ import json
 
 import pytest
 
-from balsadb.kv.protocol.features import LEVEL_8, SOUND
 from balsadb.kv.protocol.limits import CURRENT
 from kv.conftest import Fed
 
@@ -22,7 +21,7 @@ WRITES = {
 }
 
 
-def indexed(count, level=LEVEL_8, **limits):
+def indexed(count, level=8, **limits):
     fed = Fed(level)
     fed.do([b"HSET", b"other", b"text", WORDS])
     for number in range(count):
@@ -41,7 +40,7 @@ def test_a_write_is_refused_as_a_whole_if_its_indexes_add_too_much(write):
     fed = indexed(8, change_bytes=500_000)
     assert "would change more than 500000 bytes" in fed.batch(*WRITES[write])[0]
     assert (fed.read("DBSIZE"), found(fed)) == (1, 0)
-    for fed in indexed(2, change_bytes=500_000), indexed(8, SOUND, change_bytes=500_000):
+    for fed in indexed(2, change_bytes=500_000), indexed(8, 7, change_bytes=500_000):
         fed.batch(*WRITES[write])
         assert found(fed) == (20 if write == "transaction" else 1)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.features import ROBUST, TYPES
 from kv.conftest import Fed
 
 LONG = "x" * 5_000
@@ -69,7 +68,7 @@ def test_reads_that_ride_along_change_nothing():
 
 
 def test_there_is_none_while_older_nodes_may_be_members():
-    fed = Fed(TYPES)
+    fed = Fed(3)
     fed.do("SET a 1")
     assert fed.machine.checksum == 0
 
@@ -79,7 +78,7 @@ def test_it_is_a_format_of_level_4_whatever_the_pages_are(leaf_items, monkeypatc
     """Nodes that disagree on this figure replace each other's state. A change needs a new feature level."""
     if leaf_items:
         monkeypatch.setattr("balsadb.kv.types.btree.LEAF_ITEMS", leaf_items)
-    fed = Fed(TYPES)
-    fed.do(f"RAFT.LEVEL {ROBUST}")
+    fed = Fed(3)
+    fed.do(f"RAFT.LEVEL {4}")
     commands = [right for right, _ in PAIRS if not right.startswith(("SWAPDB", "MOVE"))]
     assert checksum_after(*commands, fed=fed) == 622987066

@@ -8,7 +8,6 @@ import pytest
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.protocol.features import LENIENT, SOUND
 from balsadb.kv.state.faults import EntryFailed
 from kv.conftest import Fed
 from tiers import few
@@ -19,7 +18,7 @@ KINDS = ("list", "set", "hash", "zset", "stream")
 class Keys:
     """Collections of one type, and the elements that each should have."""
 
-    def __init__(self, kind: str, level: int = LENIENT) -> None:
+    def __init__(self, kind: str, level: int = 6) -> None:
         self.kind = kind
         self.fed = Fed(level)
         self.model: dict[str, list[str]] = {}
@@ -52,8 +51,8 @@ class Keys:
         del self.model[key]
 
     def finish(self) -> None:
-        self.fed.do([RAISE_LEVEL, b"%d" % SOUND])
-        assert self.fed.machine.level == SOUND
+        self.fed.do([RAISE_LEVEL, b"%d" % 7])
+        assert self.fed.machine.level == 7
 
     def restart(self) -> None:
         metadata = self.fed.checkpoint()
@@ -84,11 +83,11 @@ def is_refused(reply, key: str) -> bool:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("level", [LENIENT, SOUND])
+@pytest.mark.parametrize("level", [6, 7])
 def test_a_copy_of_a_shrunken_collection_grows_independently(kind, level):
     keys = Keys(kind, level).twins()
     keys.grow("a", 200)
-    if level < SOUND:
+    if level < 7:
         keys.finish()
     keys.grow("b", 300)
     keys.assert_sound()
@@ -97,7 +96,7 @@ def test_a_copy_of_a_shrunken_collection_grows_independently(kind, level):
 
 
 def test_a_copy_that_replaces_its_source_frees_the_pages():
-    keys = Keys("list", SOUND).twins()
+    keys = Keys("list", 7).twins()
     keys.grow("a", 200)
     assert keys.fed.do("RENAME b a") == "+OK"
     keys.model = {"a": keys.model["b"]}

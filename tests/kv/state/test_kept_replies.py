@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.limits import SESSION_BYTES_MAX
 from kv.conftest import words
 from kv.state.test_sessions import Timed, reborn
@@ -44,11 +43,11 @@ def test_a_large_kept_reply_triggers_no_checkpoint_at_each_command():
 
 
 def test_keepalive_releases_replies_from_level_4_on():
-    timed = Timed(level=TYPES)
+    timed = Timed(level=3)
     id = timed.open()
     timed.batch(f"ONCE {id} 1 1 INCR n", f"ONCE {id} 2 1 INCR n")
     assert timed.do(f"SESSION KEEPALIVE {id} 2").startswith("-ERR wrong number of arguments")
-    timed.do(f"RAFT.LEVEL {ROBUST}")
+    timed.do(f"RAFT.LEVEL {4}")
     assert timed.do(f"SESSION KEEPALIVE {id} 0").startswith("-ERR sequence numbers")
     assert timed.batch(f"SESSION KEEPALIVE {id} 2", f"SESSION KEEPALIVE {id} 1") == ["+OK", "+OK"]
     info = timed.do(f"SESSION INFO {id}")

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import EVICTABLE_IDLE_MS as MINUTE
 from balsadb.kv.store.memory_backend import MemoryBackend
 from kv.state.test_sessions import EXPIRED, Timed, reborn
@@ -18,7 +18,7 @@ DAY = 24 * 60 * MINUTE
 @pytest.mark.parametrize("user", ["default", "alice"])
 @pytest.mark.parametrize(
     ("level", "prefix", "fits"),
-    [(NEWEST, "evictable:", True), (NEWEST, "", False), (TRANSPARENT, "evictable:", False)],
+    [(NEWEST, "evictable:", True), (NEWEST, "", False), (5, "evictable:", False)],
 )
 def test_a_session_for_each_job_never_fills_the_table(monkeypatch, user, level, prefix, fits):
     monkeypatch.setattr("balsadb.kv.state.sessions.SESSIONS_MAX", 200)

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from balsadb.kv.apply.cold_keys import cold_names
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import (
     EXPIRED_PER_ENTRY_MAX,
     SESSION_BYTES_MAX,
@@ -220,7 +220,7 @@ class TestOnce:
         assert timed.do(f"ONCE {id} 1 1 SET k ab") == "+OK"
 
     def test_a_reply_too_large_to_keep_is_noted_as_done_and_never_runs_again(self):
-        timed = Timed(level=TYPES)
+        timed = Timed(level=3)
         id = timed.open()
         timed.do([b"SET", b"k", b"v" * SESSION_BYTES_MAX])
         command = f"ONCE {id} 1 1 SET k x GET"
@@ -231,7 +231,7 @@ class TestOnce:
         assert timed.read("GET k") == b"y"
 
     def test_one_session_keeps_a_bounded_number_of_bytes(self):
-        timed = Timed(level=TYPES)
+        timed = Timed(level=3)
         id = timed.open()
         timed.do([b"SET", b"k", b"v" * 100_000])
         replies = [timed.do(f"ONCE {id} {n} 1 GET k") for n in (1, 2, 3)]
@@ -239,7 +239,7 @@ class TestOnce:
         assert [timed.do(f"ONCE {id} {n} 1 GET k") for n in (1, 2, 3)] == [*replies[:2], DONE]
 
     def test_all_sessions_keep_a_bounded_number_of_bytes(self, monkeypatch):
-        timed = Timed(level=TYPES)
+        timed = Timed(level=3)
         monkeypatch.setattr("balsadb.kv.state.sessions.REPLIES_BYTES_MAX", 2_000)
         monkeypatch.setattr("balsadb.kv.state.sessions.SESSIONS_BYTES_MAX", 2_400)
         timed.do([b"SET", b"k", b"v" * 600])
@@ -258,7 +258,7 @@ class TestOnce:
         assert timed.do(f"ONCE {id} 1 1 SET k w") == "+OK"
 
     def test_what_an_entry_has_no_room_for_leaves_its_number_free(self):
-        timed = Timed(level=TYPES)
+        timed = Timed(level=3)
         timed.machine._space.features.limits = Limits(change_bytes=1_000)
         id = timed.open()
         first, second = timed.batch(
@@ -474,7 +474,7 @@ class TestCheckpoints:
         assert timed.machine.changed_bytes >= before + 100 * SEQUENCE_BYTES
 
     def test_below_level_4_a_large_reply_counts_towards_a_checkpoint(self):
-        timed = Timed(level=TYPES)
+        timed = Timed(level=3)
         id = timed.open()
         before = timed.machine.changed_bytes
         timed.do([b"SET", b"k", b"v" * 10_000])
@@ -651,7 +651,7 @@ def test_a_session_whose_time_was_over_does_not_come_back_with_a_new_term(timed)
 
 
 def test_a_refusal_is_repeated_word_for_word_where_nothing_else_is_kept_any_more():
-    timed = Timed(level=TYPES)
+    timed = Timed(level=3)
     session = timed.open()
     timed.do(f"SET big {'x' * (SESSION_BYTES_MAX - 1_000)}")
     timed.do(f"ONCE {session} 1 1 GET big")

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from balsadb.kv.protocol.features import NEWEST, TYPES
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.memory_backend import MemoryBackend
 from kv.apply.test_acl import SALT, Ruled
 from kv.state.test_sessions import EXPIRED, reborn
@@ -69,7 +69,7 @@ def test_a_user_takes_no_more_memory_for_answers_than_is_left_for_the_others(rul
 
 
 def test_below_level_4_a_users_share_is_one_of_the_memory_for_large_replies(monkeypatch):
-    ruled = with_users(TYPES)
+    ruled = with_users(3)
     monkeypatch.setattr("balsadb.kv.state.sessions.REPLIES_BYTES_MAX", 80_000)
     monkeypatch.setattr("balsadb.kv.state.sessions.SESSIONS_BYTES_MAX", 160_000)
     ruled.do(f"SET large {'x' * 10_000}")
@@ -136,7 +136,7 @@ def test_what_older_members_left_is_put_right_when_all_are_upgraded():
     ruled.set_user("alice", "on +@all ~*")
     own, operators = ruled.run(f"SESSION OPEN own {TTL}"), ruled.run(f"SESSION OPEN o {TTL}", "default")
     assert len(ruled.machine.state.sessions) == 4
-    ruled.do(f"RAFT.LEVEL {TYPES}")
+    ruled.do(f"RAFT.LEVEL {3}")
     assert [id for id, _ in ruled.machine.state.sessions.sorted_items()] == [operators, own]
 
 
@@ -144,7 +144,7 @@ def test_no_right_is_given_to_a_command_that_older_members_do_not_know():
     ruled = Ruled(0)
     unknown = "-ERR Error in ACL SETUSER modifier '+swapdb': Unknown command or category name in ACL"
     assert ruled.set_user("alice", "+swapdb") == unknown
-    ruled.do(f"RAFT.LEVEL {TYPES}")
+    ruled.do(f"RAFT.LEVEL {3}")
     assert ruled.set_user("alice", "+swapdb") == "+OK"
 
 

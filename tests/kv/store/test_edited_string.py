@@ -7,7 +7,7 @@ import tracemalloc
 
 import pytest
 
-from balsadb.kv.protocol.features import NEWEST, ROBUST, TYPES
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.edited_string import PIECE_BYTES, EditedString, edited, part_of
 from kv.apply.test_machine_checkpoints import write_all
 from kv.conftest import Fed
@@ -66,7 +66,7 @@ def test_a_checkpoint_has_the_string_as_it_was_when_it_was_made():
     assert fed.read("GET s") == LONG + b"onetwo"
 
 
-@pytest.mark.parametrize("level", [ROBUST, NEWEST])
+@pytest.mark.parametrize("level", [4, NEWEST])
 def test_a_checkpoint_keeps_no_second_copy_of_sparse_bitmaps(level):
     fed = Fed(level)
     base = fed.machine.store.base
@@ -104,7 +104,7 @@ def test_commands_answer_as_for_a_plain_string(commands):
     pieces, whole = holding(), holding()
     pieces.batch(*EDITS)
     assert isinstance(pieces.machine.store.known(b"s"), EditedString)
-    older = holding(TYPES)
+    older = holding(3)
     older.batch(*EDITS)
     whole.do([b"SET", b"s", older.machine.store.known(b"s")])
     assert pieces.batch(*commands) == whole.batch(*commands)

@@ -11,7 +11,6 @@ from balsadb.errors import LocalFault
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.store.cached_store import PATCHED_SHARE_BYTES, PATCHED_SHARE_MAX
 from balsadb.kv.store.key_encoding import is_page, is_patch
@@ -41,7 +40,7 @@ class Node:
         self.base, self.cache_bytes = base, cache_bytes
         self.machine = StateMachine([1], base, cache_bytes_max=cache_bytes)
         self.under_way: deque = deque()
-        apply(self.machine, [RAISE_LEVEL, b"%d" % TYPES])
+        apply(self.machine, [RAISE_LEVEL, b"%d" % 3])
 
     def freeze(self) -> None:
         checkpoint, batch = self.machine.freeze(), self.base.batch()

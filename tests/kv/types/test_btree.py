@@ -5,7 +5,6 @@ import random
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.store.pages import HASH, ITEM_BYTES, LIST, UNKNOWN, Branch, Collection, Leaf, make_branch
 from balsadb.kv.store.records import decode_record, encode_record
 from balsadb.kv.types.btree import ABSENT, BRANCH_ITEMS, LEAF_ITEMS, Tree
@@ -171,7 +170,7 @@ def test_extending_gives_the_pages_steps_and_effects_of_single_inserts(kind):
     found = []
     for at_once in (True, False):
         machine, space = machine_and_space()
-        space.features.set_level(ROBUST)
+        space.features.set_level(4)
         tree = Tree(space, space.own(KEY, kind))
         if at_once:
             tree.extend(keys[:70], values[:70])
@@ -191,7 +190,7 @@ def test_ranges_of_any_length_are_removed(kind, value_bytes, monkeypatch):
     rng = random.Random(2)
     for _ in range(4):
         _, space = machine_and_space()
-        space.features.set_level(ROBUST)
+        space.features.set_level(4)
         collection = space.own(KEY, kind)
         tree = Tree(space, collection)
         model = [b"%04d" % number + bytes(value_bytes) for number in range(400)]
@@ -213,7 +212,7 @@ def test_ranges_of_any_length_are_removed(kind, value_bytes, monkeypatch):
 @pytest.mark.patches
 def test_a_long_removal_does_not_read_the_leaves_that_it_drops(pages_read):
     _, space = machine_and_space()
-    space.features.set_level(ROBUST)
+    space.features.set_level(4)
     collection = space.own(KEY, LIST)
     tree = Tree(space, collection)
     tree.extend([], [b"%d" % number for number in range(30_000)])

@@ -16,6 +16,12 @@ COMMANDS = (
         100,
         ("kv.types.hyperloglog:estimate", "if not total:", "if False:"),
     ),
+    mutant(
+        "a node takes commands before its cluster has a served feature level",
+        "S4",
+        20,
+        ("replica.requests.intake:Intake._dispatch", "or not self._levels.is_served", ""),
+    ),
     fuzzed("a blocking read after a transaction loops forever", "S5", 100, _SPINNING_READ),
     mutant(
         "a blocking read after a transaction hangs its node",

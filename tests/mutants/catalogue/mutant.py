@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from balsadb.kv.protocol.features import TRANSPARENT
 from balsadb.sim.faults import DRIFT_MAX, FaultPlan
 from mutants.planting import Edit
 
@@ -133,8 +132,8 @@ ROUGH_SPLITS = SPLITS | {
 """Newcomers that fall behind and take snapshots, and leaders that change during a fence."""
 OUTAGES = structs.asdict(FaultPlan(outages=2))
 """Long outages, foreign clusters and restores."""
-SEARCHES = structs.asdict(FaultPlan(searches=True, proxy_only=True, nodes=1, level=TRANSPARENT))
-"""Searches on a single node, whose indexes are converted."""
+SEARCHES = structs.asdict(FaultPlan(searches=True, proxy_only=True, nodes=1))
+"""Searches on a single node."""
 FOCUSES = {
     "coups": COUPS,
     "stragglers": STRAGGLING_COUPS,

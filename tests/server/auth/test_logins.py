@@ -341,19 +341,6 @@ def test_the_operator_is_told_of_wrong_passwords_and_never_of_names_or_passwords
     assert "hunter" not in err
 
 
-def test_users_are_not_changed_while_a_member_would_not_understand_it(threads):
-    async def test(gate):
-        told = []
-        gate.accounts.salt, gate.accounts.older_member = b"salt", 2
-        gate.change_user([b"ACL", b"SETUSER", b"alice", b">secret"], told.append)
-        assert told[0].text.startswith(b"TRYAGAIN node 2 runs an older BalsaDB, which knows no users")
-        gate.accounts.older_member = None
-        gate.change_user([b"ACL", b"SETUSER", b"alice", b"on"], told.append)
-        assert told[1] == [b"ACL.SETUSER", b"salt", b"alice", b"on"]
-
-    play(test)
-
-
 def test_a_user_is_looked_up_only_when_the_node_knows_what_the_cluster_knows(threads):
     """Else a password that was changed at another node would be right, or wrong, for a moment longer."""
 

@@ -40,7 +40,6 @@ VIEW = SimpleNamespace(
     settings=Settings(),
     events=0,
     cluster_settings=DEFAULT_SETTINGS,
-    level=3,
     shards=SimpleNamespace(ownership=UNSPLIT),
     is_crowded=False,
     may_batch=lambda argv: b"slow" not in argv,
@@ -213,33 +212,21 @@ def test_what_a_node_can_answer_for_itself_is_answered_inside_a_transaction(disp
 
 
 def test_settings_of_the_node_can_be_asked_for_and_changed_inside_a_transaction(dispatcher):
-    dispatch(dispatcher, "MULTI", "CONFIG SET hz 20", "CONFIG SET maxmemory 1")
+    dispatch(dispatcher, "MULTI", "CONFIG SET hz 20", "CONFIG SET port 1")
     group = dispatch(dispatcher, "CONFIG GET hz", "EXEC")
     assert group.literals[-1][1].startswith(b"*3\r\n+OK\r\n-ERR CONFIG SET failed")
     assert group.literals[-1][1].endswith(b"$2\r\nhz\r\n$2\r\n20\r\n")
-    group = dispatch(dispatcher, "MULTI", "CONFIG SET notify-keyspace-events KEA")
-    assert group.literals[-1][1] == b"-ERR Command not allowed inside a transaction\r\n"
 
 
-def test_the_memory_of_scripts_stays_out_of_the_log_below_level_5(dispatcher, monkeypatch):
-    line = "CONFIG SET script-max-memory 1gb"
-    monkeypatch.setattr(VIEW, "level", 4)
-    refused = dispatch(dispatcher, line)
-    assert b"it needs feature level 5" in refused.literals[-1][1]
-    assert not refused.writes
-    monkeypatch.setattr(VIEW, "level", 5)
-    assert dispatch(dispatcher, line).writes == [argv("CONFIG.SET script-max-memory 1gb")]
-
-
-def test_settings_of_the_cluster_go_through_the_log_from_level_4_on(dispatcher, monkeypatch):
+def test_settings_of_the_cluster_go_through_the_log(dispatcher):
     line = "CONFIG SET hz 9 Script-Max-Steps 200000 notify-keyspace-events KA"
-    assert b"it needs feature level 4" in dispatch(dispatcher, line).literals[-1][1]
-    monkeypatch.setattr(VIEW, "level", 4)
     assert b"must be between" in dispatch(dispatcher, "CONFIG SET script-max-steps 1").literals[-1][1]
     assert dispatch(dispatcher, line).writes == [
         argv("CONFIG.SET script-max-steps 200000 notify-keyspace-events KA")
     ]
-    assert dispatch(dispatcher, "CONFIG SET notify-keyspace-events K").writes == [argv("CONFIG.EVENTS K")]
+    assert dispatch(dispatcher, "CONFIG SET notify-keyspace-events K").writes == [
+        argv("CONFIG.SET notify-keyspace-events K")
+    ]
 
 
 def test_caching_is_about_the_next_command_or_transaction(dispatcher):
@@ -375,14 +362,13 @@ def test_a_random_key_is_drawn_by_chance_of_the_node(dispatcher):
     assert first != second
 
 
-def test_scans_are_queued_from_level_4_on(dispatcher, monkeypatch):
-    monkeypatch.setattr(VIEW, "level", 4)
+def test_scans_are_queued(dispatcher):
     assert dispatch(dispatcher, "MULTI", "HSCAN h 0", "EXEC").writes == []
     assert dispatch(dispatcher, "MULTI", "RANDOMKEY", "EXEC").writes == [argv("EXEC 1"), argv("RANDOMKEY")]
 
 
 def test_what_only_one_node_can_answer_is_refused_inside_multi(dispatcher):
-    for line in ("SCAN 0", "KEYS *", "RANDOMKEY", "CLIENT SETNAME n", "ACL DELUSER u", "AUTH x"):
+    for line in ("CLIENT SETNAME n", "ACL DELUSER u", "AUTH x"):
         group = dispatch(dispatcher, "MULTI", line, "EXEC")
         assert group.literals[1][1] == b"-ERR Command not allowed inside a transaction\r\n"
         assert group.literals[2][1].startswith(b"-EXECABORT")

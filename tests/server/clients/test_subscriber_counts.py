@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.reply import Publication
 from balsadb.replica.messages import CHANNEL_BYTES_MAX
 from balsadb.server.clients.context.client_state import ClientState
@@ -140,9 +139,9 @@ def test_many_subscriptions_are_reported_in_bounded_pieces(nodes):
     ],
 )
 def test_no_client_publishes_a_sentinel_event_from_level_4_on(commands):
-    fed = Fed(TYPES)
+    fed = Fed(3)
     fed.batch(*commands)
-    fed.do(f"RAFT.LEVEL {ROBUST}")
+    fed.do(f"RAFT.LEVEL {4}")
     assert "only nodes publish" in str(fed.batch(*commands))
     fed.do("PUBLISH +4930123 x")
     assert len(fed.machine.observed.messages) == 2

@@ -134,13 +134,11 @@ def test_clusters_and_ids_are_told_apart(servers):
     assert "answers at the address of node 1" in three.admission.welcomed(1, welcome)
 
 
-def test_a_member_that_says_it_reads_older_batches_keeps_newer_ones_from_being_made(servers):
-    """Rule S4. A hello of a version that does not say it counts as one of the first format."""
-    one, two, three = servers.values()
-    assert one.admission.older_member() is None, "no member is known to be older"
-    older = two.admission.hello(1)
-    one.admission.answer(msgspec.structs.replace(older, batch_format=1))
-    assert three.dial(one) is None
-    assert one.admission.older_member() == 2
-    assert two.dial(one) is None, "it came back upgraded"
-    assert one.admission.older_member() is None
+@pytest.mark.parametrize(("supported", "is_refused"), [(0, True), (6, True), (7, False)])
+def test_a_node_from_before_the_last_release_is_refused_in_both_directions(servers, supported, is_refused):
+    one, two, _ = servers.values()
+    answer = one.admission.answer(msgspec.structs.replace(two.admission.hello(1), batch_format=supported))
+    welcome = msgspec.structs.replace(two.admission.answer(one.admission.hello(2)), batch_format=supported)
+    reasons = [getattr(answer, "reason", None), one.admission.welcomed(2, welcome)]
+    refusal = "node 2 runs an older BalsaDB, and feature level 7 needs 0.7.0 or later; upgrade that node"
+    assert reasons == [refusal if is_refused else None] * 2

@@ -33,12 +33,9 @@ def copies() -> Copies:
         (7, b"A", Identification.NODE),
         (7, b"B", Identification.COPY),
         (6, b"B", Identification.COPY),
-        (2, b"", Identification.NODE),
     ],
 )
-def test_a_start_that_is_not_newer_is_a_copy_and_an_old_version_is_not_judged(
-    copies, boot, process, identified, connected
-):
+def test_a_start_that_is_not_newer_is_a_copy(copies, boot, process, identified, connected):
     if not connected:
         copies.left(3)
     assert copies.judge(hello(boot, process), 0) is identified

@@ -10,6 +10,7 @@ import pytest
 
 from balsadb.errors import InvariantError, ProtocolError, StorageError
 from balsadb.kv.commands.needs import Need
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.raft.messages import Heartbeat
 from balsadb.raft.types import Configuration, Member
 from balsadb.replica.applying.prefetch import Prefetch
@@ -118,7 +119,7 @@ def test_a_node_that_can_not_record_a_peer_it_met_stops():
     replica = SimpleNamespace(node=node, configuration=node.configuration, identities={1: (b"1" * 16, "")})
     replica.view, replica.levels = ReplicaView(node, SimpleNamespace(features=SimpleNamespace(level=0))), {}
     replica.set_eligible = lambda is_eligible: setattr(node, "eligible", is_eligible)
-    hello = Hello(PROTOCOL_VERSION, b"", b"digest", 2, 1, b"2" * 16, 1, "", False)
+    hello = Hello(PROTOCOL_VERSION, b"", b"digest", 2, 1, b"2" * 16, 1, "", False, batch_format=NEWEST)
     member = Admission(replica, directory, b"digest")
     with pytest.raises(Stopped, match="no space left"):
         member.answer(hello)

@@ -23,20 +23,16 @@ def test_a_new_node_that_has_caught_up_is_ready_only_once_it_votes(configuration
     assert why_unready(make_replica(configuration), 0) == reason
 
 
-@pytest.mark.parametrize(
-    ("level", "common", "reason"),
-    [(1, 5, "the new cluster is raising its feature level"), (1, 0, None), (4, 5, None), (5, 5, None)],
-)
-def test_a_new_cluster_is_ready_once_it_has_its_feature_level(level, common, reason):
-    assert why_unready(make_replica(Configuration((1, 3, 4)), level, common), 0) == reason
+def test_a_node_is_not_ready_below_a_served_feature_level():
+    reason = why_unready(make_replica(Configuration((1, 3, 4)), is_served=False), 0)
+    assert reason == "the cluster is raising its feature level"
 
 
-def make_replica(configuration, level=5, common=5):
+def make_replica(configuration, is_served=True):
     return SimpleNamespace(
         configuration=configuration,
-        machine=SimpleNamespace(level=level),
         queues=SimpleNamespace(
-            levels=SimpleNamespace(find_common=lambda: common),
+            levels=SimpleNamespace(is_served=is_served),
             shards=SimpleNamespace(is_new=False, is_home_replaced=False, is_abandoned=False),
         ),
         view=SimpleNamespace(id=4, eligible=True, leader=1),

@@ -92,27 +92,6 @@ def test_samples_are_taken_once_each_and_moved_to_this_clock():
     asyncio.run(run())
 
 
-def test_a_member_of_an_older_release_gets_a_rate_and_keeps_its_traceback():
-    status = STATUS | {"failure_trace": "a secret"}
-
-    def answer(words):
-        if words[0] == b"INFO":
-            return b"$0\r\n\r\n"
-        status.update(time_ms=status["time_ms"] + 1000, commands=status["commands"] + 501)
-        flat = [one.encode() if isinstance(one, str) else one for pair in status.items() for one in pair]
-        return encode_reply(flat, False)
-
-    async def run():
-        async with surveyed(answer) as (survey, _):
-            await until(lambda: survey.samples(whole=True)[2].hour, 10)
-            samples = survey.samples(whole=True)[2]
-            assert {one.commands_per_second for one in samples.seconds + samples.hour} == {500}
-            assert survey.facts()[2]["applied_index"] == 7
-            assert "a secret" not in str(survey.facts())
-
-    asyncio.run(run())
-
-
 def test_a_member_that_has_no_cluster_id_yet_is_not_taken_for_another_server():
     async def run():
         async with surveyed(lambda _: report([1], cluster_id="")) as (survey, _):
@@ -178,13 +157,6 @@ def test_the_health_of_another_shard(shard, figures, problems, rate):
     health = health_of(shard, lambda _: report([3, 4], **{"shard": "cache"} | figures))
     assert [one.partition(" ")[2] for one in health["problems"]] == problems
     assert (health["ready"], health["nodes"][0]["rate"]) == (1 - len(problems), rate)
-
-
-def test_another_shard_of_release_0_5_0_is_asked_for_its_status():
-    status = STATUS | {"shard": "cache", "keys": 12}
-    flat = [one.encode() if isinstance(one, str) else one for pair in status.items() for one in pair]
-    health = health_of(CACHE, lambda words: report([1]) if words[0] == b"INFO" else encode_reply(flat, False))
-    assert (health["ready"], health["leader"], health["keys"]) == (1, 2, 12)
 
 
 def test_a_member_that_advertises_a_published_port_is_looked_for_in_its_container():

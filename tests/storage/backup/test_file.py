@@ -102,7 +102,7 @@ def test_the_bytes_are_those_of_the_format(sound):
     content = sound[20 : 20 + length]
     assert checksum == value(content)
     assert msgspec.msgpack.decode(content) == {
-        "state_version": 2,
+        "state_version": 7,
         "cluster_id": b"\x11" * 16,
         "index": 9,
         "term": 4,

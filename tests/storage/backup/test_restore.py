@@ -12,7 +12,6 @@ from balsadb.errors import DataError, StorageError, UsageError
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.event_classes import FOLLOWED
-from balsadb.kv.protocol.features import LEVEL_8, SOUND
 from balsadb.kv.state.sessions import Session
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.metadata import encode_metadata
@@ -97,7 +96,7 @@ def restored_at_level(level, place, index=9, log_time_ms=1_700_000_000_000):
 
 
 def test_the_change_feed_refuses_the_revisions_of_the_old_cluster(tmp_path):
-    restored, store = restored_at_level(LEVEL_8, tmp_path / "new")
+    restored, store = restored_at_level(8, tmp_path / "new")
     with closing(store):
         for _ in range(5):
             restored.apply_empty(restored.applied_index + 1, 5, 0)
@@ -110,16 +109,14 @@ def test_the_change_feed_refuses_the_revisions_of_the_old_cluster(tmp_path):
 def test_the_restores_of_two_backups_begin_far_apart(tmp_path):
     starts = []
     for hour in range(2):
-        restored, store = restored_at_level(
-            LEVEL_8, tmp_path / str(hour), 9 + hour, 10**12 + hour * 3_600_000
-        )
+        restored, store = restored_at_level(8, tmp_path / str(hour), 9 + hour, 10**12 + hour * 3_600_000)
         starts.append(restored.applied_index)
         store.close()
     assert starts[1] - starts[0] > 3_600_000
 
 
 def test_a_backup_of_level_7_begins_at_its_index_as_with_release_0_7_0(tmp_path):
-    restored, store = restored_at_level(SOUND, tmp_path / "new")
+    restored, store = restored_at_level(7, tmp_path / "new")
     with closing(store):
         assert restored.applied_index == 9
 

@@ -7,7 +7,6 @@ from state_kit import RECORDS, make_state, metadata
 
 from balsadb.errors import DataError
 from balsadb.kv.protocol.event_classes import EXPIRED, KEYEVENT
-from balsadb.kv.protocol.features import ROBUST, TRANSPARENT
 from balsadb.storage.backup.file import verify_backup, write_backup
 from balsadb.storage.backup.restore import restore
 from balsadb.storage.io.files import OsFiles
@@ -19,7 +18,7 @@ LIMIT = (b"maxmemory", b"10")
 MEMBER = "db1.test:8001"
 
 
-def backup(directory, level=TRANSPARENT, **changes) -> str:
+def backup(directory, level=5, **changes) -> str:
     state = make_state(directory / "state", RECORDS, metadata(len(RECORDS), level=level, **changes))
     store = StateStore(str(state), read_only=True)
     try:
@@ -33,11 +32,6 @@ def test_it_has_the_settings_but_not_that_the_old_disks_were_full(tmp_path):
     file = backup(tmp_path, settings=((b"disks-full", b"yes"), LIMIT), events=KEYEVENT | EXPIRED)
     info = verify_backup(file).info
     assert (info.settings, info.events) == ((LIMIT,), KEYEVENT | EXPIRED)
-
-
-def test_one_of_level_4_is_what_that_release_writes(tmp_path):
-    info = verify_backup(backup(tmp_path, ROBUST, settings=(LIMIT,), events=KEYEVENT)).info
-    assert (info.settings, info.events) == ((), 0)
 
 
 @pytest.mark.parametrize(

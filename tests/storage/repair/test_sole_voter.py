@@ -428,9 +428,9 @@ def test_whatever_fails_before_the_switch_leaves_no_copy_behind(node, monkeypatc
     assert Started(node.path).configuration == CLUSTER
 
 
-@pytest.mark.parametrize(("level", "version"), [(0, 8), (5, 8), (6, 9), (7, 10)])
+@pytest.mark.parametrize(("level", "version"), [(0, 10), (7, 10), (8, 11)])
 def test_a_state_with_shards_keeps_the_format_of_its_level(tmp_path, level, version):
-    """An earlier release must still read it while the upgrade is not finished."""
+    """The last release must still read it while the upgrade is not finished."""
     node = NodeDirectory(tmp_path / "node")
     node.write(
         membership(1, 1), command(2, 1, b"RAFT.LEVEL", b"%d" % level, sequence=1), state=HardState(5, 2, 2)

@@ -10,7 +10,7 @@ import pytest
 from balsadb.errors import LocalFault
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.read_view import ReadView
-from balsadb.kv.protocol.features import NEWEST, TRANSPARENT
+from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.records import holds_stub
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.storage.state.checkpoint_batch import LARGE_VALUE, LARGE_VALUES_END, RECORD, RECORDS_END
@@ -127,7 +127,7 @@ def test_a_value_leaves_with_its_key_without_being_read(node, cool, monkeypatch)
 
 @pytest.mark.parametrize("fill", [FILLS[0], FILLS[2]], ids=len)
 def test_a_record_of_level_5_is_divided_by_its_first_change_at_level_6(node, fill):
-    node = Node(node.store, TRANSPARENT)
+    node = Node(node.store, 5)
     node.batch(fill, "EXPIRE k 50")
     node.restart()
     dump = node.read("DUMP k")

@@ -97,7 +97,7 @@ def memory(cluster: Cluster) -> Iterator[Finding]:
 
 
 def memory_budget(cluster: Cluster) -> Iterator[Finding]:
-    """Compare the settings with the budget. Nodes before 0.6.0 have none."""
+    """Compare the settings with the budget."""
     names = ("budget", "limit", "needed", "script", "for_writes", "vectors")
     alike = cluster.alike(*(f"memory_{name}_bytes" for name in names))
     for (budget, limit, needed, script, for_writes, vectors), nodes in alike.items():

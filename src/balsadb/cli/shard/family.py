@@ -11,7 +11,7 @@ from typing import Any
 from balsadb.client.core.call import Address
 from balsadb.client.protocol.encoding import Word
 from balsadb.client.tools.contact import Contact
-from balsadb.errors import AuthenticationError, ClientError, CommandError, ProtocolError
+from balsadb.errors import ClientError, CommandError, ProtocolError
 from balsadb.kv.protocol.shard_map import Shard, ShardMap
 from balsadb.shards.reports import ASK_FOR_REPORT, Report, read_report
 from balsadb.util.address import format_address, parse_address
@@ -80,7 +80,10 @@ def find_shards(contact: Contact, seconds: float) -> list[Found]:
     replies = ask_all(contact, given, ASK_FOR_REPORT, seconds)
     reports = _read(replies)
     if not reports:
-        _raise_unless_older(contact, list(replies.values()))
+        errors = list(replies.values())
+        raise next((one for one in errors if isinstance(one, CommandError)), None) or contact.no_server(
+            errors
+        )
     maps = [report.map for report in reports.values()]
     family = max(maps, key=lambda one: len(one.shards), default=ShardMap()).family
     while True:
@@ -127,15 +130,3 @@ def _format(addresses: Iterable[Address]) -> list[str]:
 
 def _read(replies: dict[str, Any]) -> dict[str, Report]:
     return {server: report for server, reply in replies.items() if (report := read_report(reply)) is not None}
-
-
-def _raise_unless_older(contact: Contact, errors: list[Any]) -> None:
-    """Raise why no server has sent a report, unless one is of a release that has no shards."""
-    for error in errors:
-        if (
-            isinstance(error, CommandError)
-            and error.code == "ERR"
-            and not isinstance(error, AuthenticationError)
-        ):
-            return
-    raise next((one for one in errors if isinstance(one, CommandError)), None) or contact.no_server(errors)

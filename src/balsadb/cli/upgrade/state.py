@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from balsadb.cli.answers import Answer, Cluster
-from balsadb.kv.protocol.features import FIRST_RELEASES, is_held
+from balsadb.kv.protocol.features import first_release, is_held
 
 
 @dataclass(frozen=True)
 class Member:
-    """One node. The levels are None if it does not answer, or runs a release before 0.6.0."""
+    """One node. The levels are None if it does not answer."""
 
     shard: str
     address: str
@@ -118,8 +118,8 @@ class Upgrade:
     def describe(self) -> str:
         """Return the state, and what to do next."""
         if self.level is None:
-            return "no node runs 0.6.0 or later, so none tells its feature level"
-        oldest = FIRST_RELEASES.get(self.level, "the release that supports it")
+            return "no node tells its feature level"
+        oldest = first_release(self.level)
         first = "upgrade and start all nodes, and then " if self.obstacles() else ""
         if self.is_finished:
             return f"the upgrade is finished: feature level {self.level}; all nodes need {oldest} or later"

@@ -13,7 +13,7 @@ from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.shard_map import HOME_KEY, INDEX_GAP, Shard, ShardMap, encode_map
 from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.store.metadata import StateMetadata, encode_metadata, version_of
+from balsadb.kv.store.metadata import StateMetadata, encode_metadata, state_version
 
 INDEX_MAX: Final = 2**53 - INDEX_GAP
 """No log begins above this, so that revisions stay exact in Lua and JavaScript."""
@@ -54,7 +54,7 @@ def _first_state(space: Keyspace, shards: ShardMap) -> StateMetadata:
     """Return a state without keys and members, which has home's users, functions and settings."""
     state = space.state
     return StateMetadata(
-        version=version_of(state.users.data, space.features.level),
+        version=state_version(space.features.level),
         index=shards.itself.log_start,
         term=1,
         log_time_ms=space.log_time_ms - state.ahead_ms,

@@ -316,7 +316,7 @@ class Draft:
 
     def _channel(self, glob: bytes) -> bytes | None:
         if not features_at(self._level).channel_permissions or glob in self._channels:
-            return None  # below `features.TYPES` channel rules are ignored, as older versions do
+            return None  # below feature level 3 channel rules are ignored, as older versions do
         if b"*" in self._channels:
             return (
                 b"Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not "

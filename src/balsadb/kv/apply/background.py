@@ -10,14 +10,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from balsadb.kv.apply.eviction import MEASURE, measure
+from balsadb.kv.apply.eviction import measure
 from balsadb.kv.apply.expiring_keys import expire_backlog
 from balsadb.kv.apply.pruning import begin_pass, is_bloated, may_prune, prune
 from balsadb.kv.apply.sweeping import sweep
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_command
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, Reply
-from balsadb.kv.search.upkeep import BACKFILL, backfill_next, maintain_next
+from balsadb.kv.search.upkeep import backfill_next, maintain_next
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.state.steps import Step
@@ -47,26 +47,20 @@ class Job:
     name: bytes
     is_due: Callable[[Progress], bool]
     advance: Callable[[Keyspace, Step], None]
-    legacy_command: tuple[bytes, ...] = ()
-    """What runs a step below feature level 6. Without it, the job needs that level."""
 
     def run_legacy(self, space: Keyspace) -> Reply:
-        """Run `legacy_command`."""
-        step = Step(space.features)
-        self.advance(space, step)
-        space.state.step_costs.legacy_step = step.work
+        """Replay a step from below feature level 6, where each job had a command of its own."""
+        self.advance(space, Step(space.features))
         return OK
 
 
 EXPIRING: Final = Job(
     b"EXPIRE", lambda now: now.has_expired and not now.state.shards.holds_others, expire_backlog
 )
-MEASURING: Final = Job(b"MEASURE", lambda now: now.databases.unmeasured is not None, measure, (MEASURE,))
-INDEXING: Final = Job(b"INDEX", lambda now: now.databases.has_unfinished_index, backfill_next, (BACKFILL,))
+MEASURING: Final = Job(b"MEASURE", lambda now: now.databases.unmeasured is not None, measure)
+INDEXING: Final = Job(b"INDEX", lambda now: now.databases.has_unfinished_index, backfill_next)
 COMPACTING: Final = Job(b"COMPACT", lambda now: now.databases.has_unsettled_index, maintain_next)
-SWEEPING: Final = Job(
-    b"SWEEP", lambda now: bool(now.state.shards.map.sweeps), sweep, (b"RAFT.SHARD", b"SWEEP")
-)
+SWEEPING: Final = Job(b"SWEEP", lambda now: bool(now.state.shards.map.sweeps), sweep)
 REWINDING: Final = Job(
     b"REWIND",
     lambda now: now.is_quiet or (is_bloated(now.databases, now.store) and may_prune(now.state, now.store)),

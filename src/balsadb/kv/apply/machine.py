@@ -26,7 +26,6 @@ from balsadb.kv.apply.stored import Fields, Safeguards, StoredState, all_parts
 from balsadb.kv.protocol.batch import SEQUENCE_GAP, decode_batch
 from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import SESSIONS_MAX, Limits
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import Reply
@@ -43,7 +42,7 @@ from balsadb.kv.store.checkpoint import Backend, Checkpoint
 from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.kv.store.key_encoding import unquoted
 from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import StateMetadata, version_of
+from balsadb.kv.store.metadata import StateMetadata, state_version
 from balsadb.kv.store.pages import Page
 from balsadb.kv.store.records import VALUE, Record
 from balsadb.kv.store.store_view import CACHE_BYTES
@@ -242,12 +241,11 @@ class StateMachine:
         self._written = checkpoint.metadata
 
     def _metadata(self) -> StateMetadata:
-        level = max(self.level, ROBUST) if self.safeguards.appliers else self.level
         fields: Fields = {}
         for part in self._parts:
             fields.update(part.fields(self._space))
         return StateMetadata(
-            version=version_of(self.state.users.data, level),
+            version=state_version(self.level),
             index=self.applied_index,
             term=self.applied_term,
             log_time_ms=self.log_time_ms,

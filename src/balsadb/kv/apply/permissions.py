@@ -24,7 +24,7 @@ BACKUP: Final = b"RAFT|BACKUP"
 """The permission for a backup over HTTP, which is checked as if it were the command RAFT BACKUP."""
 
 SESSION_COMMANDS: Final = frozenset({ONCE, b"SESSION"})
-"""The commands that need no permission from `features.TRANSPARENT` on. Rules may still name them."""
+"""The commands that need no permission from feature level 5 on. Rules may still name them."""
 
 READ: Final = 1
 WRITE: Final = 2
@@ -108,7 +108,7 @@ SELECT SESSION SESSION|CLOSE SESSION|HELP SESSION|INFO SESSION|KEEPALIVE SESSION
 SETRANGE STRLEN SUBSTR TIME TOUCH TTL TYPE UNLINK UNWATCH WATCH
 """.split()
 )
-"""The commands that ACL rules may name below feature level `features.TYPES`. This set never changes."""
+"""The commands that ACL rules may name below feature level 3. This set never changes."""
 
 
 _ORDINARY: Final = {

@@ -34,7 +34,7 @@ from balsadb.kv.protocol.errors import (
     unknown_command,
     wrong_arity,
 )
-from balsadb.kv.protocol.features import TYPES, UNSHARED
+from balsadb.kv.protocol.features import UNSHARED
 from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.protocol.reply import OK, ErrorReply, PublishCount, Reply, Status
 from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
@@ -192,7 +192,7 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply
             # all replicas agree.
             runners = INSIDE
             command = lookup(argv[0])
-            if command is not None and command.level >= TYPES:
+            if command is not None and command.level >= 3:
                 return unknown_command(argv)
         if is_too_new(argv[0], features.level):
             return UNKNOWN_IN_SCRIPT if space.scripting else unknown_command(argv)

@@ -12,13 +12,13 @@ from typing import Final
 from balsadb.kv.commands.crossing import begin_catalog_change, end_catalog_change
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Handler
-from balsadb.kv.protocol.features import PLAIN, UNSHARED
+from balsadb.kv.protocol.features import UNSHARED
 from balsadb.kv.protocol.glob import write_pattern
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.user import User
 
-_server = Family("server", level=PLAIN)
+_server = Family("server", level=1)
 
 
 def set_user(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -28,7 +28,7 @@ def set_user(space: Keyspace, argv: list[bytes]) -> Reply:
     refusal = space.state.users.change(name, argv[3:], argv[1], space.index, space.features.level)
     account = space.state.users.get(name)
     if account is not None and account.user.born == space.index:
-        # Below `features.TYPES`, deleting a user does not end its sessions. End them now, so that a new user
+        # Below feature level 3, deleting a user does not end its sessions. End them now, so that a new user
         # of the same name does not inherit them.
         space.state.sessions.end_former(name, space.index)
     if refusal is None:

@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
-from balsadb.kv.protocol.features import PLAIN
 
-_cluster = Family("cluster", level=PLAIN)
+_cluster = Family("cluster", level=1)
 
 _STALE: Final = "stale"
 _DANGEROUS: Final = "admin slow dangerous"

@@ -10,13 +10,12 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import delete
 from balsadb.kv.commands.needs import Need, Prefetch
 from balsadb.kv.protocol.errors import CommandFailed, wrong_arity
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.records import VALUE
 
-_string = Family("string", level=ROBUST)
+_string = Family("string", level=4)
 
 CONDITIONS: Final = frozenset({b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE"})
 SYNTAX: Final = "IFEQ value | IFNE value | IFDEQ digest | IFDNE digest"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
-from balsadb.kv.protocol.features import PLAIN, UNSHARED
+from balsadb.kv.protocol.features import UNSHARED
 
-_connection = Family("connection", level=PLAIN)
+_connection = Family("connection", level=1)
 
 _MUTE: Final = "noscript loading stale"
 _ADMIN: Final = "admin noscript loading stale"

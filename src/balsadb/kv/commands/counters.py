@@ -8,13 +8,12 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.floats import ZERO, Infinite, add_floats, format_float, parse_float
 from balsadb.kv.commands.notifications import update_string
 from balsadb.kv.protocol.errors import DECREMENT_OVERFLOW, NOT_A_FLOAT, NOT_AN_INTEGER, OVER_BUDGET, OVERFLOW
-from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.records import VALUE
 
-_string = Family("string", level=PLAIN)
+_string = Family("string", level=1)
 
 _SIMPLE_BITS: Final = 512
 _LARGE_FLOAT_BYTES: Final = 512 * 1024

@@ -10,7 +10,6 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.value_copies import copy_key
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import CROSSES_SHARDS, SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.databases import DATABASES
@@ -79,7 +78,7 @@ def move(space: Keyspace, argv: list[bytes]) -> Reply:
     "",
     "[ASYNC | SYNC]",
     categories="dangerous",
-    level=PLAIN,
+    level=1,
 )
 def flushall(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove all keys of all databases."""
@@ -98,7 +97,7 @@ def flushall(space: Keyspace, argv: list[bytes]) -> Reply:
     "",
     "[ASYNC | SYNC]",
     categories="dangerous",
-    level=PLAIN,
+    level=1,
 )
 def flushdb(space: Keyspace, argv: list[bytes]) -> Reply:
     """Remove all keys of the selected database."""

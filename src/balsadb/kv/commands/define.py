@@ -9,7 +9,6 @@ from typing import Final
 from balsadb.kv.commands.needs import Prefetch
 from balsadb.kv.commands.spec import CATEGORIES, Command, Handler, Kind, Subcommand
 from balsadb.kv.protocol.command_slots import COMBINED
-from balsadb.kv.protocol.features import PLAIN, TYPES
 from balsadb.kv.protocol.key_specs import KeySpec, parse_specs
 
 _CATEGORY: Final = {"sorted-set": "sortedset", "generic": "keyspace", "transactions": "transaction"}
@@ -19,7 +18,7 @@ _CATEGORY: Final = {"sorted-set": "sortedset", "generic": "keyspace", "transacti
 class Family:
     """Collects the commands of a module, and holds their default group, ACL category and feature level."""
 
-    def __init__(self, group: str, category: str = "", level: int = TYPES) -> None:
+    def __init__(self, group: str, category: str = "", level: int = 3) -> None:
         self.commands: list[Command] = []
         self._group = group
         self._category = category
@@ -121,7 +120,7 @@ def sub(
     summary: str,
     categories: str = "slow",
     *,
-    level: int = PLAIN,
+    level: int = 1,
     syntax: str = "",
 ) -> Subcommand:
     """Declare a subcommand, to be passed in `subcommands` to `Family.command`."""

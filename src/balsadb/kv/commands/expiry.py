@@ -11,14 +11,13 @@ from balsadb.kv.commands.notifications import notify_expiry
 from balsadb.kv.commands.set_options import SECOND_MS, parse_options, positive_deadline
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, CommandFailed, invalid_expire_time
-from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.numbers import fits, integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shallow_reads import shallow_record
 from balsadb.kv.store.records import VALUE, deadline_of
 
-_generic = Family("generic", level=PLAIN)
+_generic = Family("generic", level=1)
 
 _NO_KEY: Final = -2
 _NO_DEADLINE: Final = -1

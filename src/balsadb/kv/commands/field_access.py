@@ -11,14 +11,13 @@ from balsadb.kv.commands.needs import Items
 from balsadb.kv.commands.set_options import EXPIRING
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, shown, wrong_arity
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH
 from balsadb.kv.types.hashes import Hash
 
-_hash = Family("hash", level=ROBUST)
+_hash = Family("hash", level=4)
 
 _TIMES: Final = "EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds"
 _FIELDS_MAX: Final = 2**31 - 1

@@ -11,7 +11,6 @@ from balsadb.kv.documents.paths import Path, parse_path
 from balsadb.kv.documents.selection import STEPS_MIN, Node
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, shown
 from balsadb.kv.protocol.event_classes import MODULE
-from balsadb.kv.protocol.features import TRANSPARENT
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace, noted
 from balsadb.kv.store.pages import JSON
@@ -30,7 +29,7 @@ _NAMES: Final = {
 
 def json_family() -> Family:
     """Return an empty family of JSON commands."""
-    return Family("json", level=TRANSPARENT)
+    return Family("json", level=5)
 
 
 def optional_path(argv: list[bytes], at: int = 2, following: int = 0) -> Path:

@@ -19,7 +19,6 @@ from balsadb.kv.documents.scratch import truncate
 from balsadb.kv.documents.selection import STEPS_MIN
 from balsadb.kv.documents.text import encode
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.features import TRANSPARENT
 from balsadb.kv.protocol.reply import ByProtocol, ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import JSON, Collection
@@ -229,14 +228,14 @@ def resp(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 _DEBUG: Final = (
-    sub("HELP", 2, "", "Print the subcommands", "json slow", level=TRANSPARENT),
+    sub("HELP", 2, "", "Print the subcommands", "json slow", level=5),
     sub(
         "MEMORY",
         -3,
         "readonly",
         "Return the sizes of the matches as compact text",
         "json read slow",
-        level=TRANSPARENT,
+        level=5,
         syntax="key [path]",
     ),
 )

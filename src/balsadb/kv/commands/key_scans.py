@@ -18,7 +18,6 @@ from balsadb.kv.commands.keys import type_of
 from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.command_slots import first_cursor
 from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, CommandFailed
-from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.kv.protocol.reply import ErrorReply, Reply, Streamed
@@ -27,7 +26,7 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.own_keys import last_key, slice_keys
 from balsadb.kv.types.btree import SLICE_BYTES
 
-_generic = Family("generic", level=PLAIN)
+_generic = Family("generic", level=1)
 
 _RANDOM_CHOICES: Final = 10
 """RANDOMKEY seeks to a random point in key order, and picks one of this many keys that follow it."""

@@ -8,12 +8,11 @@ from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import parse_classes
-from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.reply import OK, ErrorReply, Publication, PublishCount, Reply
 from balsadb.kv.state.keyspace import Keyspace
 
 _pubsub = Family("pubsub")
-_local = Family("pubsub", level=PLAIN)
+_local = Family("pubsub", level=1)
 
 SENTINEL_CHANNELS: Final = frozenset(
     b"""

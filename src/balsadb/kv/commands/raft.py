@@ -12,13 +12,13 @@ from typing import Final
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, unknown_command
-from balsadb.kv.protocol.features import PLAIN, UNSHARED
+from balsadb.kv.protocol.features import UNSHARED
 from balsadb.kv.protocol.limits import DIGESTS_KEPT
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 
-_raft = Family("raft", level=PLAIN)
+_raft = Family("raft", level=1)
 
 DIGEST_PENDING: Final = ErrorReply(
     b"TRYAGAIN the digest is still being computed; nothing was done", by_node=True

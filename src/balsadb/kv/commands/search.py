@@ -12,7 +12,6 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.spec import Handler
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_KEY_PERMISSION, SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.features import TRANSPARENT
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, SetReply
 from balsadb.kv.search import catalog
 from balsadb.kv.search.aggregation.cursors import delete_cursor, read_cursor
@@ -29,7 +28,7 @@ from balsadb.kv.search.words.tokenizers import UNICODE
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.steps import Step
 
-_search = Family("search", level=TRANSPARENT)
+_search = Family("search", level=5)
 
 _EXISTS: Final = ErrorReply(b"ERR Index already exists")
 _ALIAS_EXISTS: Final = ErrorReply(b"ERR Alias already exists")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
-from balsadb.kv.protocol.features import PLAIN, UNSHARED
+from balsadb.kv.protocol.features import UNSHARED
 
-_sentinel = Family("sentinel", level=PLAIN)
+_sentinel = Family("sentinel", level=1)
 
 SENTINEL: Final = (
     sub("CKQUORUM", 3, "", "Check whether this node reaches enough voters to elect a leader"),

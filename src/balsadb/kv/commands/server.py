@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
-from balsadb.kv.protocol.features import PLAIN, TRANSPARENT, UNSHARED
+from balsadb.kv.protocol.features import UNSHARED
 
-_server = Family("server", level=PLAIN)
+_server = Family("server", level=1)
 
 _HELP: Final = "loading stale"
 _ADMIN: Final = "admin noscript loading stale"
@@ -64,7 +64,7 @@ _server.command(
     "admin noscript loading stale",
     summary="Take a checkpoint on this node, and compact its log",
     categories="admin dangerous",
-    level=TRANSPARENT,
+    level=5,
 )
 _server.command(
     "BGSAVE",
@@ -123,10 +123,10 @@ _server.command(
     "4.0.0",
     "",
     summary="List the built-in features that Redis has in modules",
-    level=TRANSPARENT,
+    level=5,
     subcommands=(
-        sub("HELP", 2, _HELP, "Print the subcommands", level=TRANSPARENT),
-        sub("LIST", 2, "admin noscript", "Return ReJSON and search", _DANGEROUS, level=TRANSPARENT),
+        sub("HELP", 2, _HELP, "Print the subcommands", level=5),
+        sub("LIST", 2, "admin noscript", "Return ReJSON and search", _DANGEROUS, level=5),
     ),
 )
 _server.command(

@@ -17,7 +17,6 @@ from balsadb.kv.protocol.errors import (
     unknown_subcommand,
     wrong_arity,
 )
-from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.limits import (
     NAME_BYTES_MAX,
     SESSION_NONCE_BYTES_MAX,
@@ -31,7 +30,7 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.session_record import CommandRecord, checksum_of
 from balsadb.kv.state.sessions import Session
 
-_sessions = Family("sessions", level=PLAIN)
+_sessions = Family("sessions", level=1)
 
 
 LAST: Final = b"!"

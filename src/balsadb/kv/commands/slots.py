@@ -17,12 +17,11 @@ from balsadb.kv.commands.databases import flush_shard, flushdb
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.spec import Handler
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, wrong_arity
-from balsadb.kv.protocol.features import TRANSPARENT
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.own_keys import count_keys
 
-_generic = Family("generic", level=TRANSPARENT)
+_generic = Family("generic", level=5)
 
 _NOT_SPREAD: Final = ErrorReply(b"ERR this database is not spread over shards")
 _MANY: Final = 2**31

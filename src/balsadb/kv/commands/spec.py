@@ -8,7 +8,6 @@ from enum import IntEnum
 from typing import Final
 
 from balsadb.kv.commands.needs import Prefetch
-from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.key_specs import KeySpec
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -50,7 +49,7 @@ class Subcommand:
     summary: bytes
     flags: tuple[bytes, ...] = ()
     categories: tuple[bytes, ...] = (b"slow",)
-    level: int = PLAIN
+    level: int = 1
     """The feature level that introduced the subcommand (`kv.protocol.features`)."""
     syntax: bytes = b""
     """The arguments as the documentation shows them; given only if the state machine runs the subcommand."""

@@ -9,7 +9,6 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.streams import find, own, take_ids
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.features import ROBUST
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -17,7 +16,7 @@ from balsadb.kv.types.long_lists import derive, release, total_length
 from balsadb.kv.types.stream_references import KEEPREF, POLICIES, let_go
 from balsadb.kv.types.streams import Stream
 
-_stream = Family("stream", level=ROBUST)
+_stream = Family("stream", level=4)
 
 _BAD_NUMBER: Final = ErrorReply(b"ERR Number of IDs must be a positive integer")
 _OTHER_NUMBER: Final = ErrorReply(b"ERR The `numids` parameter must match the number of arguments")

@@ -11,7 +11,7 @@ from balsadb.kv.commands.options import OPTIONS_MAX, each_option
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, wrong_arity
-from balsadb.kv.protocol.features import ROBUST, Features
+from balsadb.kv.protocol.features import Features
 from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shallow_reads import count_items
@@ -436,7 +436,7 @@ def xsetid(space: Keyspace, argv: list[bytes]) -> Reply:
     "write fast",
     "1:RW update",
     "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]",
-    level=ROBUST,
+    level=4,
 )
 def xcfgset(space: Keyspace, argv: list[bytes]) -> Reply:
     """Set for how long, and how many for each producer, a stream remembers the messages of XADD IDMP."""

@@ -7,13 +7,12 @@ from typing import Final
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.string_edits import overwrite, string_of
 from balsadb.kv.protocol.errors import NOT_AN_INTEGER, VALUE_TOO_LONG
-from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.long_strings import copy_part
 
-_string = Family("string", level=PLAIN)
+_string = Family("string", level=1)
 
 _OUT_OF_RANGE: Final = ErrorReply(b"ERR offset is out of range")
 

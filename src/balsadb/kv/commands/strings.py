@@ -13,14 +13,13 @@ from balsadb.kv.commands.set_options import parse_options
 from balsadb.kv.commands.string_edits import overwrite, string_of
 from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, VALUE_TOO_LONG, WRONG_TYPE, CommandFailed, wrong_arity
-from balsadb.kv.protocol.features import PLAIN, ROBUST
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.string_writes import update, write_all
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE, Record
 
-_string = Family("string", level=PLAIN)
+_string = Family("string", level=1)
 
 _OK: Final = OK  # module-level alias: mypyc looks up an imported name on every use
 _READING: Final = CONDITIONS | {b"GET"}
@@ -199,7 +198,7 @@ def msetnx(space: Keyspace, argv: list[bytes]) -> Reply:
     "numkeys key value [key value ...] [NX | XX] "
     "[EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]",
     prefetch=Headers(),
-    level=ROBUST,
+    level=4,
 )
 def msetex(space: Keyspace, argv: list[bytes]) -> Reply:
     """Set several keys with one expiry time: with NX only if none exists, with XX only if all do; return 1 if

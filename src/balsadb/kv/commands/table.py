@@ -58,7 +58,7 @@ from balsadb.kv.commands import copy as copying
 from balsadb.kv.commands import sort as sorting
 from balsadb.kv.commands.spec import Command, Handler, Kind, Subcommand
 from balsadb.kv.protocol.errors import unknown_command, wrong_arity
-from balsadb.kv.protocol.features import TYPES, UNSHARED
+from balsadb.kv.protocol.features import UNSHARED
 from balsadb.kv.protocol.key_specs import KeySpec
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
 
@@ -151,4 +151,4 @@ def is_too_new(name: bytes, level: int) -> bool:
     if level >= NEWEST_COMMAND:
         return False
     command = lookup(name)
-    return command is not None and max(level, TYPES) < command.level < UNSHARED
+    return command is not None and max(level, 3) < command.level < UNSHARED

@@ -12,11 +12,10 @@ from typing import Final
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.needs import Headers
 from balsadb.kv.commands.spec import Kind
-from balsadb.kv.protocol.features import PLAIN
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.keyspace import Keyspace
 
-_transactions = Family("transactions", level=PLAIN)
+_transactions = Family("transactions", level=1)
 
 
 _transactions.command(

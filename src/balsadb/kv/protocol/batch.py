@@ -9,13 +9,9 @@ A transaction is flat: a header `EXEC <n> [<key> <version> ...]` followed by its
 with their revisions; the transaction is discarded if one of these keys has changed since (rule S7). Each node
 decodes a batch only to apply it: the leader appends a follower's batch without decoding it.
 
-Format 2 adds one field: the users who sent the commands (rule S7). This format is written only for commands
-of users other than `default`, or when users are changed. So a node that knows only format 1 can run beside
-newer ones as long as there are no users, and stops at the first format 2 entry instead of applying that entry
-differently.
-
-Format 3 adds the database that each user's commands start in. It is written once the cluster reaches feature
-level 3 (`features.py`), and may hold any command of that level. Later formats have the same layout.
+From format 3 on, the version is the feature level, and a last field has the users who sent the commands and
+the database that each one starts in (rule S7). Old logs also hold format 2, which has only the users, and
+format 1.
 """
 
 from __future__ import annotations
@@ -27,12 +23,10 @@ import msgspec
 
 from balsadb.errors import UnknownFormat
 from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
-from balsadb.kv.protocol.features import AGREED, NEWEST, TYPES, USERS
+from balsadb.kv.protocol.features import NEWEST
 
 FORMAT_VERSION: Final = NEWEST
 """The newest batch format version that this code can read and write."""
-PLAIN_VERSION: Final = 1
-"""The batch format version below `features.TYPES`, if all commands come from the user `default`."""
 NUMBER_MAX: Final = 2**62
 """Upper bound of a node id, boot number or sequence number."""
 SEQUENCE_GAP: Final = 2**20
@@ -52,17 +46,12 @@ appears in the log."""
 
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
-_DECODER: Final = msgspec.msgpack.Decoder(Batch)
-_CALLER_DECODER: Final = msgspec.msgpack.Decoder(CallerBatch)
-_SELECTED_DECODER: Final = msgspec.msgpack.Decoder(SelectedBatch)
 _DECODERS: Final[dict[int, msgspec.msgpack.Decoder[Any]]] = {
-    PLAIN_VERSION: _DECODER,
-    USERS: _CALLER_DECODER,
-    **dict.fromkeys(AGREED, _SELECTED_DECODER),
+    1: msgspec.msgpack.Decoder(Batch),
+    2: msgspec.msgpack.Decoder(CallerBatch),
+    **dict.fromkeys(range(3, NEWEST + 1), msgspec.msgpack.Decoder(SelectedBatch)),
 }
 _VERSIONS: Final = [bytes([level]) for level in range(NEWEST + 1)]
-_WITH_USERS: Final = bytes([USERS])
-_PLAIN: Final = bytes([PLAIN_VERSION])
 
 
 def encode_batch(
@@ -71,15 +60,10 @@ def encode_batch(
     sequence: int,
     commands: list[list[bytes]],
     callers: Sequence[Caller] = (),
-    level: int = 0,
+    level: int = NEWEST,
 ) -> bytes:
     """Encode a batch in the format of the cluster's feature level."""
-    if level >= TYPES:
-        return _VERSIONS[level] + _ENCODER.encode((node, boot, sequence, commands, callers))
-    if callers:
-        named = [(caller.start, caller.count, caller.user, caller.born) for caller in callers]
-        return _WITH_USERS + _ENCODER.encode((node, boot, sequence, commands, named))
-    return _PLAIN + _ENCODER.encode((node, boot, sequence, commands))
+    return _VERSIONS[level] + _ENCODER.encode((node, boot, sequence, commands, callers))
 
 
 def decode_batch(payload: bytes) -> Batch | None:

@@ -49,7 +49,7 @@ EXPIRING_HASHES: Final = (VALKEY_HASH, 24, 25)
 _SINCE_TEMPLATES: Final = (templates.PACKED, templates.PLAIN)
 """The RDB type bytes that RESTORE accepts only with `Features.template_payloads`."""
 _SINCE_ROBUST: Final = (9, VALKEY_HASH, 26, 27)
-"""The RDB type bytes that RESTORE accepts only from feature level `features.ROBUST` on."""
+"""The RDB type bytes that RESTORE accepts only from feature level 4 on."""
 NOBODY: Final = b""
 """The consumer name for pending entries that Redis' XNACK has released from their consumer. It is empty, as
 in Redis' XPENDING."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from balsadb.kv.protocol.features import LEVEL_8, ROBUST, TRANSPARENT
 from balsadb.kv.protocol.setting_types import BadSettingError, Choice, Number, Setting, default_of
 from balsadb.kv.state.memory_limits import DATABASE_SETTINGS, MEMORY_SETTINGS, MemoryLimits
 from balsadb.lua.runtime.limits import (
@@ -40,11 +39,11 @@ CLUSTER_SETTINGS: Final[Mapping[bytes, Setting]] = {
 }
 """The settings by name. Changing a name, a default or a range needs a new feature level."""
 SETTING_LEVELS: Final[Mapping[bytes, int]] = {
-    **dict.fromkeys(CLUSTER_SETTINGS, ROBUST),
-    _SCRIPT_MEMORY: TRANSPARENT,
-    READ_LEASES: TRANSPARENT,
-    FLAGS_NAMED: LEVEL_8,
-    FLAGS_SHARD: LEVEL_8,
+    **dict.fromkeys(CLUSTER_SETTINGS, 4),
+    _SCRIPT_MEMORY: 5,
+    READ_LEASES: 5,
+    FLAGS_NAMED: 8,
+    FLAGS_SHARD: 8,
 }
 """The feature level from which each setting exists."""
 FLAG_NAMES: Final = (READ_LEASES, *MEMORY_SETTINGS)

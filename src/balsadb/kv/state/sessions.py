@@ -178,7 +178,7 @@ class Sessions:
         self.caller = b""
         """Name of the user whose commands are running; empty for `default`."""
         self.by_user = False
-        """True from feature level `features.TYPES` on, where each user has a session quota and a deleted
+        """True from feature level 3 on, where each user has a session quota and a deleted
         user's sessions end."""
         self._shares: dict[bytes, Share] = {}
         """Usage of each user that has sessions, except `default`."""
@@ -312,7 +312,7 @@ class Sessions:
         """Switch to ending a user's sessions when the user is deleted, and end those of users already
         deleted.
 
-        Below `features.TYPES` a session belongs to any user with its owner's name. `created_indexes` maps
+        Below feature level 3 a session belongs to any user with its owner's name. `created_indexes` maps
         each user's name to the log index at which the user was created.
         """
         self.by_user = True

@@ -62,8 +62,6 @@ class StepCosts:
     """What a leader paces background work by. It is not replicated, and no command reads it."""
 
     def __init__(self) -> None:
-        self.legacy_step = 0
-        """The work of the latest step whose command, unlike RAFT.STEP, does not reply with it."""
         self.written = 0
         """The work that it would take to expire what clients have written since the pacer reset this."""
         self.eviction = 1

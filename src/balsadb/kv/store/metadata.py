@@ -7,22 +7,18 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
-from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.features import NEWEST, OLDEST_SERVED
 from balsadb.kv.store.usage import PlainUsage
 from balsadb.lua import Kept
 from balsadb.util.messagepack import Decoder
 
 _VERSION_ABOVE_LEVEL: Final = 3
-"""From `features.TYPES` on, each feature level has its own state format version, which is so much higher."""
+"""From feature level 3 on, each feature level has its own state format version, which is so much higher."""
 STATE_VERSION: Final = NEWEST + _VERSION_ABOVE_LEVEL
 """Newest version of the on-disk state format. A node that finds an unknown version stops with an error
 message."""
-STATE_VERSION_WITHOUT_ROBUST: Final = 6
-"""The state format version until the cluster reaches `features.ROBUST`. Older nodes can read this format."""
-STATE_VERSION_WITHOUT_TYPES: Final = 4
-"""The state format version until the cluster reaches `features.TYPES`."""
-STATE_VERSION_WITHOUT_USERS: Final = 3
-"""The state format version below `features.TYPES` if there has never been a user besides `default`."""
+_OLDEST_VERSION: Final = 3
+"""The state format version of release 0.1.0."""
 
 
 class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -50,8 +46,7 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
     users: bytes = b""
     """All users as `kv.apply.acl` encodes them; empty if there has never been a user besides `default`."""
     level: int = 0
-    """The feature level (`kv.protocol.features`); 0 until the cluster first raises it, to
-    `features.TYPES`."""
+    """The feature level (`kv.protocol.features`); 0 until the cluster first raises it."""
     databases: tuple[tuple[int, int, int], ...] = ()
     """(generation, key count, page count) of each database. The key count of generation 0 is not kept here
     (`Databases.keys`)."""
@@ -86,7 +81,6 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 _DECODER: Final = Decoder(StateMetadata)
-_FIELDS_WITHOUT_ROBUST: Final = StateMetadata.__struct_fields__.index("checksum")
 _FIELDS_WITHOUT_SHARDS: Final = StateMetadata.__struct_fields__.index("shards")
 
 
@@ -96,7 +90,7 @@ def decode_metadata(data: bytes) -> StateMetadata:
         found = _DECODER.decode(data)
     except msgspec.MsgspecError as error:
         raise LocalFault(f"the state's metadata can't be read: {error}") from error
-    if not STATE_VERSION_WITHOUT_USERS <= found.version <= STATE_VERSION:
+    if not _OLDEST_VERSION <= found.version <= STATE_VERSION:
         raise LocalFault(
             f"the state on disk has version {found.version} and this BalsaDB reads version {STATE_VERSION}. "
             "Start the BalsaDB that wrote it."
@@ -106,16 +100,12 @@ def decode_metadata(data: bytes) -> StateMetadata:
 
 def encode_metadata(metadata: StateMetadata) -> bytes:
     """Encode metadata for a checkpoint."""
-    if metadata.version <= STATE_VERSION_WITHOUT_ROBUST:
-        return msgspec.msgpack.encode(msgspec.structs.astuple(metadata)[:_FIELDS_WITHOUT_ROBUST])
     fields = list(msgspec.structs.astuple(metadata))
     while len(fields) > _FIELDS_WITHOUT_SHARDS and not fields[-1]:
         fields.pop()
     return msgspec.msgpack.encode(fields)
 
 
-def version_of(users: bytes, level: int) -> int:
-    """Return the oldest format version that can represent the state."""
-    if level:
-        return level + _VERSION_ABOVE_LEVEL
-    return STATE_VERSION_WITHOUT_TYPES if users else STATE_VERSION_WITHOUT_USERS
+def state_version(level: int) -> int:
+    """Return the format version in which a state of this feature level is written."""
+    return max(level, OLDEST_SERVED) + _VERSION_ABOVE_LEVEL

@@ -355,7 +355,7 @@ class Collection(Page):
         """Number of pages, not counting the roots."""
         self.item_bytes = UNKNOWN
         """Total size of the items in all trees, for MEMORY USAGE. `UNKNOWN` if the collection has no pages,
-        has had pages since before feature level `features.ROBUST`, or has dropped pages without reading
+        has had pages since before feature level 4, or has dropped pages without reading
         them."""
         self.extra = _NOTHING
         """Type-specific metadata. Only streams and search indexes have any."""

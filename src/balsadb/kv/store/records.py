@@ -31,10 +31,8 @@ type StringRecord = tuple[bytes, int, int] | tuple[bytes, int, int, int]
 """The record of a string."""
 
 RECORDS_VERSION: Final = NEWEST
-"""Newest version of the record format. From `features.TYPES` on, the version is the feature level. A backup's
+"""Newest version of the record format. From feature level 3 on, the version is the feature level. A backup's
 format depends only on this, not on `metadata.STATE_VERSION`."""
-RECORDS_VERSION_WITHOUT_TYPES: Final = 2
-"""The record format version until the cluster reaches `features.TYPES`."""
 
 _REVISION: Final = struct.Struct("<QI")
 _EXPIRES: Final = 1 << 31

@@ -1,7 +1,7 @@
 """How many bytes a collection takes with all its items, for MEMORY USAGE.
 
 Almost all collections track their size (`Collection.item_bytes`). The size is unknown if the collection has
-had pages since before feature level `features.ROBUST`, or if a long range of items was deleted without being
+had pages since before feature level 4, or if a long range of items was deleted without being
 read. It is then estimated from a sample of B+-tree leaves that is the same on all replicas.
 """
 

@@ -28,7 +28,7 @@ from balsadb.kv.rdb.content import Content
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.store.cached_store import CachedStore
-from balsadb.kv.store.metadata import StateMetadata, version_of
+from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
 from balsadb.migration.files.stored_keys import stored_keys
 from balsadb.storage.state.rocksdb import StateStore
 
@@ -120,7 +120,7 @@ class Scratch:
 
     def _write_checkpoint(self) -> None:
         records, index = self._store, self.space.index
-        checkpoint = records.freeze(StateMetadata(version_of(b"", NEWEST), index, 0, 0, (), b"", (), ()))
+        checkpoint = records.freeze(StateMetadata(STATE_VERSION, index, 0, 0, (), b"", (), ()))
         with _storage_errors(self._state.path):
             while records.key_count.count(checkpoint):
                 pass

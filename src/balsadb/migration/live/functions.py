@@ -8,7 +8,7 @@ from balsadb.client.tools.ask import pairs
 from balsadb.errors import CommandError
 from balsadb.kv.commands.functions import dumped_sources
 from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.features import NEWEST, ROBUST, features_at
+from balsadb.kv.protocol.features import NEWEST, features_at
 from balsadb.kv.rdb.payload import relabel, unseal
 from balsadb.migration.failures import Failures
 from balsadb.migration.live.source import Source
@@ -43,7 +43,7 @@ class Functions:
 
     def _copy(self) -> None:
         here = self._target.clerk(0).execute
-        dumps = [relabel(server.ask(0, "FUNCTION", "DUMP"), ROBUST) for server in self._source.servers]
+        dumps = [relabel(server.ask(0, "FUNCTION", "DUMP"), 4) for server in self._source.servers]
         sources = {source for dump in dumps for source in dumped_sources(dump, features_at(NEWEST))}
         if deleted := self._copied - sources:
             for library in map(pairs, here("FUNCTION", "LIST", "WITHCODE")):

@@ -57,6 +57,12 @@ class Checkpoints:
         self._changed_bytes_max, self._release_bytes = options.checkpoint_bytes_max, options.release_bytes
         self._kept_bytes_max = UNLIMITED_BYTES
         self._blind_keys = self._blind_tick = self._next_quiet_tick = 0
+        self._retired_index = 0
+        """The entries up to this index have an older feature level, and are not kept for slow followers."""
+
+    def retire(self, index: Index) -> None:
+        """Make a checkpoint after an entry that has raised the feature level, and compact up to it."""
+        self._retired_index, self.wanted = index, True
 
     def tick(self) -> None:
         """Ask for a checkpoint if blind writes (`kv.store.key_count`) have ended and are still unchecked."""
@@ -177,6 +183,7 @@ class Checkpoints:
         """
         self._machine.written(checkpoint)
         self.durable_index = checkpoint.index
+        tail_first = max(tail_first, self._find_retired() + 1)
         self._follow_replays(checkpoint.index, tail_first)
         bound = 2 * LOG_KEPT_MAX * self._options.release_bytes
         kept = [
@@ -187,6 +194,13 @@ class Checkpoints:
             if self._logged_bytes - logged <= min(max(bound, size), self._kept_bytes_max)
         ]
         self._node.compact(min([checkpoint.index, tail_first - 1, *kept]))
+
+    def _find_retired(self) -> Index:
+        """Return `_retired_index`, or less if a follower that keeps up would need a snapshot."""
+        core = self._node.core
+        peers = core.state.peers if isinstance(core.state, Leader) else []
+        recent = core.now - core.options.election_ticks
+        return min([self._retired_index, *[peer.match for peer in peers if peer.heard > recent]])
 
     def _follow_replays(self, index: Index, tail_first: Index) -> None:
         """Release the log that followers have replayed since their snapshots, at the checkpoint `index`."""

@@ -243,6 +243,8 @@ class Executor:
         is_timed = stopwatch is not None and (own is not None or stopwatch.of_all_nodes)
         self._observed.stopwatch = stopwatch if is_timed else None
         foreign = stopwatch if is_timed and own is None else None
+        level = self._machine.features.level
+        follows_others = len(self._machine.origins) > 0
         if foreign is not None:
             foreign.set_own(False)
         try:
@@ -252,6 +254,8 @@ class Executor:
         finally:
             if foreign is not None:
                 foreign.set_own(True)
+        if follows_others and self._machine.features.level > level:
+            self._checkpoints.retire(index)
         return self._responder.answer(index, outcome, own)
 
     # ---------------------------------------------------------- checkpoints and snapshots

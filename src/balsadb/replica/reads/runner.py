@@ -247,7 +247,7 @@ class ReadRunner(RequestQueue):
             self._turn.note_scripts(True)
         if replies is None or request.replies is not None:
             return self._turn.end_job()  # it continues later, or a stopping or removed node has refused it
-        if replies and replies[-1] is _NOT_KEPT and machine.features.change_feed and self._own_entries.idle:
+        if replies and replies[-1] is _NOT_KEPT and self._own_entries.idle:
             self._own_entries.write([b"CONFIG.EVENTS", show_classes(machine.state.classes | FOLLOWED)])
         if request.waits:
             self._blocked.answer(request, replies, self._turn.now_ms)

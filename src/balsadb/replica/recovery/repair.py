@@ -74,8 +74,7 @@ class Repair:
         self._agreeing: list[NodeId] = []
         """The nodes whose common checksum showed that this node has diverged."""
         self._leader = NO_NODE
-        self._level = 0
-        """The leader and the feature level as of the last review."""
+        """The leader as of the last review."""
         self._failure: tuple[Fault | None, int] = None, 0
         self._awaited: tuple[Index, int] = 0, 0
         self._difference_ms = -1
@@ -98,7 +97,7 @@ class Repair:
         """Tell whether something has changed that may require a verdict, a repair or an `ApplyReport`."""
         if self.due or self._gate.changed:
             return True
-        return self._leader != self._node.core.state.leader or self._level != self._machine.features.level
+        return self._leader != self._node.core.state.leader
 
     def review(self, effects: Effects, now_ms: int) -> None:
         """Act on all nodes' `ApplyReport`s: detect divergence, arrange repairs and append verdicts."""
@@ -117,7 +116,7 @@ class Repair:
             if self.donor and not node.transfer_leadership(self.donor):
                 node.transfer_leadership()
         effects.messages += self.reports.send(self.donor)
-        self._leader, self._level = node.leader, self._machine.level
+        self._leader = node.leader
         self.due = gate.changed = False
 
     def report(self, effects: Effects) -> None:
@@ -263,8 +262,6 @@ class Repair:
         }
         failed, index = majority_failed(asking, node.core.halves), node.last_index + 1
         may_force = failed > 0 and self._may_force(failed, reports)
-        if gate.latest is None and not self._machine.features.verdicts and not may_force:
-            return
         current = gate.latest or Appliers(index)
         silent = [one.node for one in current.admitted if self.reports.is_silent(one.node)]
         revised = revise(current, index, reports, silent, failed, may_force)
@@ -277,10 +274,6 @@ class Repair:
         node = self._node
         members = node.configuration.everyone()
         forced = [one for one, report in reports.items() if report.forced and report.failed == failed]
-        if self._gate.latest is None and not self._machine.features.verdicts:
-            # Below feature level 4, require `--skip-entry` on every member: one that does not report the flag
-            # may run a version that can't read a verdict.
-            return all(one in forced for one in members)
         return (
             is_quorum_of(node.core.halves, forced)
             and all(one in reports or self.reports.is_silent(one) for one in members)

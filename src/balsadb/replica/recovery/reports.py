@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.features import features_at
 from balsadb.raft.node import Node
 from balsadb.raft.roles import Leader
 from balsadb.raft.types import NO_NODE, NodeId
@@ -35,14 +34,12 @@ class Reports:
         boot: int,
         gate: ApplyGate,
         checksums: Checksums,
-        levels: dict[NodeId, int],
     ) -> None:
         self._node = node
         self._machine = machine
         self._boot = boot
         self._gate = gate
         self._checksums = checksums
-        self._levels = levels
         self._sequence = 0
         self._sent = 0
         """The tick at which the last report was sent."""
@@ -184,7 +181,7 @@ class Reports:
         )
 
     def send(self, donor: NodeId) -> list[PeerMessage]:
-        """Return the `ApplyReport`s to send, one per peer that supports them; empty if none is due."""
+        """Return the `ApplyReport`s to send, one per peer; empty if none is due."""
         node, summary = self._node, _summary(self.own(donor))
         if node.removed or (summary == self._said and not self.due):
             self.wanted = False
@@ -193,11 +190,10 @@ class Reports:
         self._sequence, self._sent = self._sequence + 1, node.core.now
         reports: list[PeerMessage] = []
         for one in sorted({*node.configuration.everyone(), node.leader} - {node.id, NO_NODE}):
-            if features_at(self._levels.get(one, 0)).verdicts:
-                # Send the checksums since the last report or, to a lagging node, since its applied index.
-                known = None if self.is_silent(one) else self._newest.get(one)
-                first = self._applied if known is None else min(self._applied, known.applied)
-                reports.append(self.own(donor, one, self._checksums.pack(first)))
+            # Send the checksums since the last report or, to a lagging node, since its applied index.
+            known = None if self.is_silent(one) else self._newest.get(one)
+            first = self._applied if known is None else min(self._applied, known.applied)
+            reports.append(self.own(donor, one, self._checksums.pack(first)))
         self._applied = self._machine.applied_index
         return reports
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
+from balsadb.kv.commands.table import NEWEST_COMMAND, is_too_new
 from balsadb.kv.protocol.errors import DISKS_FULL, CommandFailed
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.raft.node import Node
@@ -25,11 +26,11 @@ from balsadb.replica.requests.refusals import (
     NOT_APPLIED,
     TOO_BUSY,
     TOO_OLD,
+    UNFINISHED,
     UNKNOWN,
 )
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.replica.space.room import CHECKED_BYTES, Room
-from balsadb.replica.writes.levels import NEEDED_MAX
 
 # Aliases of enum members: an enum attribute lookup costs more than the rest of dispatching a request.
 _READ: Final = RequestKind.READ
@@ -38,7 +39,7 @@ _WRITE: Final = RequestKind.WRITE
 _CHANGE: Final = RequestKind.CHANGE
 _WAIT: Final = RequestKind.WAIT
 _STALE_READ: Final = RequestKind.STALE_READ
-_NEEDED_MAX: Final = NEEDED_MAX
+_NEWEST_COMMAND: Final = NEWEST_COMMAND
 
 
 class Intake:
@@ -65,6 +66,7 @@ class Intake:
         self._requests = queues.requests
         self._queues = queues
         self._shards = queues.shards
+        self._levels = queues.levels
         self._membership = membership
         self._contact = contact
         self._repair = repair
@@ -99,7 +101,7 @@ class Intake:
             return False
         if self._membership.outside is not None or self._repair.refusal is not None:
             return False
-        if self._status.loading or self._contact.cut_off:
+        if self._status.loading or self._contact.cut_off or not self._levels.is_served:
             return False
         return not (self._shards.diverts and self._shards.stops(database, now_ms))
 
@@ -108,6 +110,8 @@ class Intake:
         now_ms, requests, queues = self._deadlines.now_ms, self._requests, self._queues
         if requests.has_gaps:
             queues.close_gaps()
+        if self._levels.early and self._levels.is_served:
+            self._release_early()
         if requests.ready_backlogs:
             self._move_backlogs()
         if queues.changes.pending:
@@ -134,6 +138,13 @@ class Intake:
             self._requests.refuse(request, TOO_BUSY)
         if self._requests.has_gaps:
             self._queues.close_gaps()
+
+    def _release_early(self) -> None:
+        """Dispatch the requests that waited for a served feature level."""
+        early, self._levels.early = self._levels.early, []
+        for request in early:
+            request.order.in_flight -= 1
+            self._dispatch(request)
 
     def _move_backlogs(self) -> None:
         """Dispatch the requests that waited for earlier ones of another kind on their connection.
@@ -164,6 +175,8 @@ class Intake:
             refusal = BEHIND_REFUSAL  # rule P9
         elif request.deadline_ms <= deadlines.now_ms - deadlines.excused_ms:
             refusal = NOT_APPLIED  # the request timed out in its connection's backlog
+        elif (self._levels.early or not self._levels.is_served) and kind is not _CLOCK:
+            self._levels.early.append(request)  # rule S4
         elif self._shards.diverts and self._shards.takes(request, deadlines.now_ms):
             pass
         elif kind is _WRITE:
@@ -182,8 +195,9 @@ class Intake:
             refusal = self.find_no_room(request, 0)
             if refusal is not None:
                 return refusal
-        if self._machine.features.level < _NEEDED_MAX and queues.levels.is_early(request):
-            return queues.levels.hold(request)
+        level = self._machine.features.level
+        if level < _NEWEST_COMMAND and any(is_too_new(argv[0], level) for argv in request.commands):
+            return UNFINISHED
         if request.size > self._large_bytes or len(request.commands) > self._large_commands:
             return self._queue_large(request)
         if request.scripts and self._machine.takes_long(request.commands):
@@ -194,7 +208,7 @@ class Intake:
 
     def _queue_large(self, request: Request) -> ErrorReply | None:
         """Queue a write that is larger than one log entry should be."""
-        if self._machine.features.large_requests and not request.waits:
+        if not request.waits:
             self._queues.large.add(request)
         elif request.size > ENTRY_REQUEST_BYTES_MAX:
             return BLOCKING_TOO_LARGE
@@ -220,7 +234,7 @@ class Intake:
     def _queue_other(self, request: Request) -> ErrorReply | None:
         if request.kind is _CHANGE:
             is_finish = request.commands[0][1].upper() == b"FINISH"
-            return self._queues.levels.finish(request) if is_finish else self._queues.changes.add(request)
+            return self._levels.finish(request) if is_finish else self._queues.changes.add(request)
         if request.kind is _WAIT:
             self._queue_wait(request)
         elif self.is_too_stale:

@@ -55,7 +55,7 @@ class Queues:
         self.reads = Reads(node, options)
         self.long = LongWrites(lambda request: machine.takes_long(request.commands))
         self.large = LargeWrites(requests, self.proposals, options)
-        self.levels = FeatureLevels(node, machine, self.proposals, self.large, membership, options)
+        self.levels = FeatureLevels(node, machine, self.proposals, membership, options)
         self.blocked = BlockedCommands(machine, waiters, requests, self.proposals, options.request_timeout_ms)
         self.waits = WaitCommands(node)
         self.shards = ShardRequests(node.id, machine, requests)
@@ -94,6 +94,8 @@ class Queues:
             return False
         if self.proposals.has_work() or self.reads.has_work() or self.changes.pending or self.waits.waiting:
             return True
+        if self.levels.early:
+            return self.levels.is_served
         return len(self.long.waiting) > 0 and self.long.ready
 
     def tick(self, now_ms: int, late_ms: int, has_leader: bool) -> None:

@@ -127,24 +127,11 @@ def not_following(node: NodeId) -> ErrorReply:
     )
 
 
-FORMING: Final = ErrorReply(
-    b"TRYAGAIN the cluster is still forming, or has a node older than 0.3.0; nothing was done", by_node=True
-)
-"""For what a node would refuse or forget only because the cluster has no feature level yet."""
-
-
-def too_new(holder: NodeId | None) -> ErrorReply:
-    """Return the error reply for a command above the cluster's feature level.
-
-    `holder` is a member that may not support the command; None if all do and the level is about to rise.
-    """
-    if holder is None:
-        return ErrorReply(
-            b"TRYAGAIN the nodes are about to agree on newer commands; nothing was done", by_node=True
-        )
+def not_upgraded(node: NodeId) -> ErrorReply:
+    """Return the error reply for a RAFT FINISH while a member may not support the newest feature level."""
     return ErrorReply(
-        b"TRYAGAIN node %d runs an older version, or was not heard from since this node's start, and may not "
-        b"know the command; upgrade all nodes first; nothing was done" % holder,
+        b"TRYAGAIN node %d runs an older version, or was not heard from since this node's start; upgrade all "
+        b"nodes first; nothing was done" % node,
         by_node=True,
     )
 

@@ -212,7 +212,7 @@ class Evictor:
         size, number = max([(memory.evictable_bytes(one, databases), one) for one in worst.numbers])
         keys = databases.size(number, self._machine.store.key_count.estimate)
         count = (worst.used(databases) - worst.target) * keys // size + EVICTED_MIN
-        # Name no more keys than a step is likely to evict. Below feature level 6, only this bounds its work.
+        # Name no more keys than a step is likely to evict.
         count = min(count, STEP_WORK // self._machine.state.step_costs.eviction + 1)
         queue = self._by_generation[databases.generations[number]]
         if names := _fitting(queue.choose(min(count, EVICTED_MAX), self._machine.store, now_ms)):

@@ -7,7 +7,7 @@ from typing import Final
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL
-from balsadb.kv.protocol.features import NEWEST
+from balsadb.kv.protocol.features import OLDEST_SERVED
 from balsadb.kv.state.parts import ABANDON
 from balsadb.raft.clock import lead_to_record
 from balsadb.raft.configuration import encode_configuration
@@ -72,19 +72,22 @@ class OwnEntries:
         else:
             self._proposals.add(request)
 
-    def begin_cluster(self) -> None:
-        """Raise a new cluster's feature level without waiting for a tick, ahead of its first clients."""
-        if self._node.role is Role.LEADER and self._machine.applied_term == self._node.term:
-            self._raise_level()
+    def raise_level(self) -> None:
+        """Raise the cluster's feature level if that is due."""
+        if self.idle and (level := self._levels.find_due()):
+            self._proposals.level = level
+            self.write([RAISE_LEVEL, b"%d" % level])
 
     def tick(self) -> None:
-        """As leader, propose the internal entries that are due."""
+        """Propose the internal entries that are due."""
         if self._proposals.level > self._machine.level and self.idle:
-            self._proposals.level = self._machine.level  # the entry that was to raise it has timed out
+            self._proposals.level = max(self._machine.level, OLDEST_SERVED)  # a raise has timed out
+        self.raise_level()
+        if not self._levels.is_served:
+            return
         if self._node.role is Role.LEADER:
             if self._machine.applied_term == self._node.term:
                 self._bind_members()
-                self._raise_level()
                 self._configure()
                 self._abandon_parts()
             self.move_clock()
@@ -97,10 +100,11 @@ class OwnEntries:
     @property
     def is_calm(self) -> bool:
         """Tell whether nothing that peers have said since the last tick calls for an entry."""
+        if not self._levels.is_served:
+            return False
         if self._node.leader != self._node.id:
             return True
-        is_level_due = self._machine.level < NEWEST and self._levels.find_due() > 0
-        return not is_level_due and self._identities == self._membership.identities
+        return self._levels.find_due() == 0 and self._identities == self._membership.identities
 
     def due_ms(self, now_ms: int) -> int:
         """Return the monotonic time from which a tick may propose an entry, if the state stays as it is."""
@@ -123,18 +127,9 @@ class OwnEntries:
         if bound is not None:
             node.propose_entry(EntryKind.MEMBERSHIP, encode_configuration(bound))
 
-    def _raise_level(self) -> None:
-        """Raise the cluster's feature level if that is due."""
-        if self._machine.level < NEWEST and self.idle and (level := self._levels.find_due()):
-            self._proposals.level = level
-            self.write([RAISE_LEVEL, b"%d" % level])
-
     def _configure(self) -> None:
         """Apply the cluster-wide settings in this node's flags."""
-        machine = self._machine
-        if not machine.features.cluster_settings or not self.idle:
-            return
-        if words := due_settings(machine, self._options):
+        if self.idle and (words := due_settings(self._machine, self._options)):
             self.write([CONFIG_SET, *words])
 
     def _abandon_parts(self) -> None:
@@ -146,13 +141,13 @@ class OwnEntries:
         stands = [(origin, count, lasts.get(origin, 0)) for origin, count in machine.state.parts.counts()]
         self._parts_since = {one: known.get(one, now) for one in stands}
         for (origin, count, _), since in self._parts_since.items():
-            if now - since >= ABANDONED_TICKS and machine.features.abandoned_parts and self.idle:
+            if now - since >= ABANDONED_TICKS and self.idle:
                 self.write([ABANDON, b"%d" % origin, b"%d" % count])
 
     def say_full(self, is_full: bool) -> None:
         """As leader, record whether the disks are full, if the state says otherwise."""
         machine = self._machine
-        is_current = machine.features.cluster_settings and machine.applied_term == self._node.term
+        is_current = self._levels.is_served and machine.applied_term == self._node.term
         is_saying = self._saying is not None and self._saying.replies is None
         if is_full != machine.state.settings.disks_full and is_current and not is_saying:
             # This waits neither for other internal commands nor for the queued writes, which may be more than
@@ -181,4 +176,4 @@ class OwnEntries:
         """Return the offset of log time from the wall clocks, if the one in the log is outdated."""
         machine = self._machine
         ahead_ms = lead_to_record(machine.state.ahead_ms, self._node.ahead_ms)
-        return ahead_ms if ahead_ms != machine.state.ahead_ms and machine.features.log_time_offset else None
+        return ahead_ms if ahead_ms != machine.state.ahead_ms else None

@@ -15,7 +15,6 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.pruning import may_be_stale, may_prune, quiet_ms
 from balsadb.kv.protocol.errors import skipped, undone
 from balsadb.kv.protocol.limits import STEP_WORK
-from balsadb.kv.protocol.reply import OK
 from balsadb.kv.state.faults import EXPIRY_PAUSE_MS
 from balsadb.raft.node import Node, Role
 from balsadb.replica.applying.turn import Turn
@@ -105,8 +104,6 @@ class Pacer:
             self._for_writers = None
         machine = self._machine
         work = request.replies[0] if request.replies else None
-        if work is OK:
-            work = machine.state.step_costs.legacy_step
         if type(work) is not int:
             if work in (undone(machine.applied_index), skipped(machine.applied_index)):
                 self._paused_ms[job.name] = self._node.stamp_ms + EXPIRY_PAUSE_MS
@@ -116,7 +113,7 @@ class Pacer:
         if not is_for_writers:
             self._pause_until = rest_until(self._proposed_at, self._slices.seconds())
             self._unpaid_work += work
-        if work and machine.features.work_steps:
+        if work:
             self._go_on(False)
 
     def _go_on(self, is_paid: bool) -> None:
@@ -135,7 +132,7 @@ class Pacer:
         steps = len(self.in_flight) - int(self._for_writers is not None)
         if self._reports.are_all_idle:
             self._unpaid_work = 0
-            if steps < (IDLE_STEPS if machine.features.work_steps else 1):
+            if steps < IDLE_STEPS:
                 self._propose(due[0], IDLE_STEP_SIZE)
         elif is_paid and not steps and self._slices.seconds() >= self._pause_until:
             self._propose(due[0], 1)
@@ -148,7 +145,6 @@ class Pacer:
 
     def _find_due(self) -> list[Job]:
         machine = self._machine
-        features = machine.features
         deadline_ms = machine.store.deadlines.next_ms
         paused_ms = machine.safeguards.expiry_paused_ms
         has_expired = deadline_ms is not None and max(deadline_ms, paused_ms) <= machine.log_time_ms
@@ -158,9 +154,7 @@ class Pacer:
         return [
             job
             for job in self._jobs
-            if job.is_due(progress)
-            and (features.work_steps or (features.key_sizes and len(job.legacy_command) > 0))
-            and self._paused_ms.get(job.name, 0) <= self._node.stamp_ms
+            if job.is_due(progress) and self._paused_ms.get(job.name, 0) <= self._node.stamp_ms
         ]
 
     def _note_clients(self, is_urgent: bool) -> None:
@@ -174,8 +168,7 @@ class Pacer:
         self._reports.is_idle = is_idle
 
     def _write(self, job: Job, size: int) -> Request:
-        has_size = self._machine.features.work_steps
-        request = self._requests.own([STEP, job.name, b"%d" % size] if has_size else list(job.legacy_command))
+        request = self._requests.own([STEP, job.name, b"%d" % size])
         self.in_flight[request] = job
         self._proposals.add(request)
         return request

@@ -26,7 +26,7 @@ from typing import Final
 from balsadb.errors import InvariantError
 from balsadb.kv.protocol.batch import SEQUENCE_GAP, encode_batch
 from balsadb.kv.protocol.batch_types import Batch, SelectedBatch, SelectedCaller
-from balsadb.kv.protocol.features import features_at
+from balsadb.kv.protocol.features import OLDEST_SERVED
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.parts import WHOLE
 from balsadb.raft.node import Node
@@ -90,25 +90,19 @@ def _count_left(request: Request) -> int:
     return len(request.commands) - (0 if request.progress is None else request.progress.commands)
 
 
-def _callers_of(requests: list[Request], level: int) -> list[SelectedCaller]:
+def _callers_of(requests: list[Request]) -> list[SelectedCaller]:
     """Return the user and database for each range of a batch's commands.
 
     Adjacent requests of `default` in one database share a range. Those of another user don't, because
     permissions are looked up once for a range, and a request may change them (rule S7).
     """
-    shares = features_at(level).shared_ranges
     callers: list[SelectedCaller] = []
     start = end = 0
     for following, request in enumerate(requests, 1):
         end += _count_left(request)
         if request.asker is not None:
             user, born, database = request.asker
-            if (
-                shares
-                and not born
-                and following < len(requests)
-                and requests[following].asker == request.asker
-            ):
+            if not born and following < len(requests) and requests[following].asker == request.asker:
                 continue
             callers.append(SelectedCaller(start, end - start, user, born, database))
         start = end
@@ -139,7 +133,7 @@ class Proposals(RequestQueue):
         """When a payload was last proposed, resent or applied."""
         self._refused_ms = -1
         """When Raft last refused a payload. No new attempt is made until the clock has advanced."""
-        self.level = 0
+        self.level = OLDEST_SERVED
         """Feature level of the batches that are made from now on (`kv.protocol.features`)."""
         self.batching = WriteBatching(options)
         self.wait = Wait.NOT
@@ -301,7 +295,7 @@ class Proposals(RequestQueue):
             requests.append(request)
         del self._queue[:taken]
         self._queued_commands -= count
-        return requests, commands, reads, _callers_of(requests, self.level) if has_askers else []
+        return requests, commands, reads, _callers_of(requests) if has_askers else []
 
     def _requeue(self, requests: Iterable[Request]) -> None:
         """Put requests back at the head of the queue, in order, dropping those already answered."""

@@ -10,11 +10,9 @@ from collections.abc import Sequence
 
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.raft.types import NodeId
 from balsadb.replica.replica import Replica
 from balsadb.server.auth.default_user import Passwords
 from balsadb.server.auth.passwords import ANY, DEFAULT
-from balsadb.server.peers.admission import Admission
 
 type Identity = tuple[bytes, int]
 """A user's name and the log index at which that user was created. The index is 0 for `default`."""
@@ -31,16 +29,10 @@ class Accounts:
         self.users = Users()
         """The replicated ACL users of the state machine; empty until `serve` is called."""
         self._replica: Replica | None = None
-        self._admission: Admission | None = None
 
-    def serve(self, replica: Replica, admission: Admission) -> None:
+    def serve(self, replica: Replica) -> None:
         """Look up ACL users in this replica's state machine from now on."""
-        self._replica, self.users, self._admission = replica, replica.view.users, admission
-
-    @property
-    def older_member(self) -> NodeId | None:
-        """A member whose release predates ACL users, or None. Such a member blocks all changes to users."""
-        return None if self._admission is None else self._admission.older_member()
+        self._replica, self.users = replica, replica.view.users
 
     def is_default(self, password: bytes) -> bool:
         """Tell whether `default` has this password."""

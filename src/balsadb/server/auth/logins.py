@@ -215,15 +215,8 @@ class Logins:
 
         `done` may be called before this returns, and gets a reply instead if there is nothing to log.
         """
-        salt, older = self.accounts.salt, self.accounts.older_member
-        if older is not None:
-            done(
-                ErrorReply(
-                    b"TRYAGAIN node %d runs an older BalsaDB, which knows no users; nothing was done" % older,
-                    by_node=True,
-                )
-            )
-        elif not salt and polls:
+        salt = self.accounts.salt
+        if not salt and polls:
             self._loop.call_later(ID_SECONDS, self.change_user, argv, done, polls - 1)
         elif not salt:
             done(_NO_CLUSTER)

@@ -16,7 +16,7 @@ import msgspec
 
 from balsadb.errors import StorageError
 from balsadb.kv.protocol.batch import FORMAT_VERSION
-from balsadb.kv.protocol.features import USERS
+from balsadb.kv.protocol.features import OLDEST_SERVED, first_release
 from balsadb.raft.types import NodeId
 from balsadb.replica.cluster.identity import stranger
 from balsadb.replica.replica import Replica
@@ -113,12 +113,13 @@ class Admission:
             return (
                 f"node {welcome.node_id} answers at the address of node {target}; correct --cluster or --dial"
             )
-        reason = self._cluster_objection(welcome.cluster_id) or self._meet(
-            target, welcome.store_id, welcome.client_address
+        reason = (
+            self._level_objection(target, welcome.batch_format)
+            or self._cluster_objection(welcome.cluster_id)
+            or self._meet(target, welcome.store_id, welcome.client_address)
         )
         if reason is None:
             self.copies.reached(target, welcome)
-        if reason is None and welcome.batch_format:
             self._note_level(target, welcome.batch_format)
         if reason is None and welcome.never_met_other:
             self._confirmed.add(target)
@@ -143,15 +144,6 @@ class Admission:
         cluster_id = self._replica.configuration.cluster_id
         if cluster_id and cluster_id != self._directory.meta.cluster_id:
             self._write_meta(msgspec.structs.replace(self._directory.meta, cluster_id=cluster_id))
-
-    def older_member(self) -> NodeId | None:
-        """Return a member whose release can't apply log entries with ACL users, or None (rule S4).
-
-        Only members that have connected since this node started are known. Any other member that is too old
-        stops with an error at the first such entry, and resumes there once it is upgraded.
-        """
-        members = self._replica.configuration.everyone()
-        return next((node for node in members if self._replica.levels.get(node, USERS) < USERS), None)
 
     # ---------------------------------------------------------------- inside
 
@@ -189,12 +181,8 @@ class Admission:
             return f"this is node {me}, not node {hello.target_id}; correct --cluster or --dial"
         if hello.node_id == me:
             return f"node {me} is another process already; ids must be unique"
-        level = self._replica.view.features.level
-        if hello.batch_format < level:
-            return (
-                f"node {hello.node_id} runs an older BalsaDB, which reads command batches up to format "
-                f"{hello.batch_format}, and this cluster writes format {level}; upgrade the node"
-            )
+        if reason := self._level_objection(hello.node_id, hello.batch_format):
+            return reason
         named = hello.cluster_id and self._cluster_id()
         if not named and hello.cluster_digest != self._cluster_digest:
             # `cluster_digest` is a hash of `--cluster` and of the backup that a node was restored from. It is
@@ -205,6 +193,15 @@ class Admission:
                 "both must be the same on every node"
             )
         return self._cluster_objection(hello.cluster_id)
+
+    def _level_objection(self, node: NodeId, supported: int) -> str | None:
+        level = max(self._replica.view.features.level, OLDEST_SERVED)
+        if supported < level:
+            return (
+                f"node {node} runs an older BalsaDB, and feature level {level} needs {first_release(level)} "
+                "or later; upgrade that node"
+            )
+        return None
 
     def _outdated(self, node: NodeId, cluster_id: bytes) -> str:
         former = self._replica.configuration.former

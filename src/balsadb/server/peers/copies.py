@@ -53,15 +53,11 @@ class Copies:
         """When a duplicate of each node was last refused."""
 
     def reached(self, node: NodeId, welcome: Welcome) -> None:
-        """Record the process that answers at a node's address.
-
-        Nothing is recorded for older releases, which send no process id, so their duplicates go undetected.
-        """
-        if welcome.process:
-            before = self._reached.get(node)
-            same = before is not None and before.name == welcome.process
-            doubted = before.doubted if before is not None and same else b""
-            self._reached[node] = _Process(welcome.boot, welcome.process, True, doubted)
+        """Record the process that answers at a node's address."""
+        before = self._reached.get(node)
+        same = before is not None and before.name == welcome.process
+        doubted = before.doubted if before is not None and same else b""
+        self._reached[node] = _Process(welcome.boot, welcome.process, True, doubted)
 
     def left(self, node: NodeId) -> None:
         """Note that the connection to a node is gone."""
@@ -71,7 +67,7 @@ class Copies:
     def judge(self, hello: Hello, now_ms: Millis) -> Identification:
         """Decide whether the sender of a hello is the node itself or a duplicate."""
         process = self._reached.get(hello.node_id)
-        if process is None or hello.process in (b"", process.name):
+        if process is None or hello.process == process.name:
             return Identification.NODE
         if hello.boot > process.boot:
             if not process.connected:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from balsadb.kv.protocol.features import TYPES
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.refusals import DISPUTED
 from balsadb.shards.reports import ABANDONED_REASON, HOME_REPLACED_REASON
@@ -36,9 +35,8 @@ def why_unready(replica: Replica, now_ms: int) -> str | None:
         return "waiting to meet all initial members once"
     if not replica.view.leader:
         return "no leader is known"
-    if replica.machine.level < TYPES and replica.queues.levels.find_common():
-        # Until then a new cluster refuses some settings, as if it had a member of an older release.
-        return "the new cluster is raising its feature level"
+    if not replica.queues.levels.is_served:
+        return "the cluster is raising its feature level"
     stale_ms = replica.stale_ms(now_ms)
     # Tolerate more staleness during a long command. All nodes apply a long write at the same time, so
     # otherwise they would all fail /readyz together.

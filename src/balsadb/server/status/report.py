@@ -1,8 +1,7 @@
 """What one node tells another for its dashboard: the reply to `INFO dashboard [history]`.
 
-It is a section of INFO, not a command of its own, because a node of an older release answers an unknown
-section with an empty string, and because ACL rules can't name it. A report holds only what /status shows
-without a password.
+It is a section of INFO, not a command of its own, because ACL rules can't name it. A report holds only what
+/status shows without a password.
 """
 
 from __future__ import annotations
@@ -42,8 +41,7 @@ class Figures(msgspec.Struct, frozen=True):
     http_address: str = ""
     certificate: str = ""
     certificate_expiry_ms: int = 0
-    shard: str | None = None
-    """The report of release 0.5.0 lacks this field and the following ones."""
+    shard: str = ""
     keys: int | None = None
     state_bytes: int | None = None
     writes_refused: int = 0

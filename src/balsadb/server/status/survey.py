@@ -2,8 +2,6 @@
 
 A browser may not be able to reach the other nodes, so this node asks for it: as a client of their client
 ports, with its own password and certificate. The first reply on a connection brings the member's history.
-A member older than 0.4.0 has no report; its figures come from RAFT STATUS, and its rate from the command
-counter.
 """
 
 from __future__ import annotations
@@ -27,14 +25,13 @@ from balsadb.raft.types import Member, NodeId
 from balsadb.server.clients.commands.facts import Facts
 from balsadb.server.peers import joining
 from balsadb.server.peers.client_ports import ClientPorts
-from balsadb.server.status.history import HOUR_MAX, SAMPLES_MAX, STEP, Sample, Samples, export
+from balsadb.server.status.history import HOUR_MAX, SAMPLES_MAX, Sample, Samples, export
 from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.report import Figures, Report
 from balsadb.server.status.shard_health import NodeHealth, describe_shard
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import format_address, is_loopback, parse_address
 from balsadb.util.tls import describe
-from balsadb.version import release_of
 
 PERIOD_SECONDS: Final = 1.0
 ANSWER_SECONDS_MAX: Final = 5.0
@@ -101,10 +98,6 @@ class _Connection:
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
-        self._has_reports = True
-        self._counted: deque[Figures] = deque(maxlen=STEP + 1)
-        """The last figures of a member without reports."""
-        self._number = 0
 
     async def ask(self, *words: bytes) -> Reply:
         """Send a command and return its reply. Raises `_Refused` for an error reply."""
@@ -115,29 +108,10 @@ class _Connection:
             raise _Refused(reply.text.partition(b" ")[0].decode(errors="replace")[:20])
         return reply
 
-    async def report(self, whole: bool, needs_shard: bool) -> Report:
+    async def report(self, whole: bool) -> Report:
         """Ask for the node's report."""
-        if self._has_reports:
-            reply = await self.ask(b"INFO", b"dashboard", *[b"history"] * whole)
-            if isinstance(reply, bytes) and reply:
-                report = msgspec.json.decode(reply.partition(b":")[2], type=Report)
-                version = release_of(report.figures.version, is_after_0_3_0=True)
-                if report.figures.shard is not None or not needs_shard:
-                    return replace(report, figures=replace(report.figures, version=version))
-            self._has_reports = False
-        figures = msgspec.convert(_plain_fields(await self.ask(b"RAFT", b"STATUS")), Figures)
-        self._counted.append(figures)
-        number, self._number = self._number, self._number + 1
-        seconds = [self._rate(number, 1)] if number else []
-        return Report(
-            figures, Samples(seconds, [self._rate(number, STEP)] if seconds and not number % STEP else [])
-        )
-
-    def _rate(self, number: int, questions: int) -> Sample:
-        """Return the member's command rate during the last `questions`, which are not counted."""
-        then, now = self._counted[-1 - questions], self._counted[-1]
-        rate = max(0, now.commands - then.commands - questions) * 1000 / max(1, now.time_ms - then.time_ms)
-        return Sample(number, now.time_ms, round(rate, 1), None, None, None)
+        reply = await self.ask(b"INFO", b"dashboard", *[b"history"] * whole)
+        return msgspec.json.decode(reply.partition(b":")[2] if isinstance(reply, bytes) else b"", type=Report)
 
 
 class Survey:
@@ -272,7 +246,7 @@ class Survey:
             await connection.ask(b"CLIENT", b"SETNAME", b"dashboard-of-node-%d" % self._parts.replica.view.id)
             for turn in count():
                 whole = is_member and not turn
-                report = await connection.report(whole, needs_shard=not is_member)
+                report = await connection.report(whole)
                 figures = report.figures
                 if not self._is_from(target, figures):
                     raise ProtocolError("another node answers")
@@ -312,12 +286,3 @@ def dashboard_url(http_address: str, client_address: str, client_port: int, has_
         if ipaddress.ip_address(host).is_unspecified:
             host, port = advertised[0], port + advertised[1] - client_port
     return f"{'https' if has_tls else 'http'}://{format_address(host, port)}/"
-
-
-def _plain_fields(reply: Reply) -> dict[object, object]:
-    """Return the fields of a reply to RAFT STATUS, with text in place of bytes. Raises ProtocolError."""
-    return {_plain(name): _plain(value) for name, value in joining.fields(reply).items()}
-
-
-def _plain(value: object) -> object:
-    return value.decode(errors="replace") if isinstance(value, bytes) else value

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Set
 
-from balsadb.kv.protocol.features import FIRST_RELEASES, NEWEST, is_held
+from balsadb.kv.protocol.features import NEWEST, OLDEST_SERVED, first_release
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.state.observations import Observations
 from balsadb.raft.core import Core
@@ -81,14 +81,14 @@ class LevelReporter:
         """Log the feature level if it is held, or was before. That of an unready node may be outdated."""
         if level == self._level or not is_ready():
             return
-        if is_held(level):
+        if level == OLDEST_SERVED:
             message = (
-                f"the upgrade is not finished: nodes can go back to {FIRST_RELEASES[level]} "
+                f"the upgrade is not finished: nodes can go back to {first_release(level)} "
                 "until balsadb upgrade finish"
             )
             self._say("upgrade", feature_level=level, supported_level=NEWEST, message=message)
-        elif is_held(self._level):
-            message = f"the upgrade is finished: all nodes need {FIRST_RELEASES[level]} or later"
+        elif self._level == OLDEST_SERVED:
+            message = f"the upgrade is finished: all nodes need {first_release(level)} or later"
             self._say("upgrade", feature_level=level, supported_level=NEWEST, message=message)
         self._level = level
 

@@ -56,10 +56,6 @@ class _View:
         self.registry = registry
 
     @property
-    def level(self) -> int:
-        return self._replica.machine.level
-
-    @property
     def shards(self) -> SimpleNamespace:
         return SimpleNamespace(ownership=self._replica.view.shards, broadcasts=Broadcasts(self._replica))
 
@@ -89,7 +85,7 @@ class ClientPort(asyncio.Protocol):
         counts = CommandCounts()
         view = cast(NodeView, _View(server.replica, self.registry))
         self._dispatcher = Dispatcher(self.state, view, counts)
-        self._replies = ReplyQueue(counts, view)
+        self._replies = ReplyQueue(counts)
         self._backlog: list[list[bytes]] = []
         self._is_held = False
         """True while the backlog waits for the replies to all earlier commands."""

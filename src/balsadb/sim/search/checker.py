@@ -19,7 +19,7 @@ from balsadb.sim.search.thresholds import are_vectors_exact
 EXPECTED: Final = {
     "events": "searches checked, tails sealed, segments merged, segments compacted, indexes converted, "
     "indexes altered, undone scripts, undone transactions, restarts, snapshots, rollbacks",
-    "searches with matches, by state": "in an index of level 5, during a conversion, in a converted index, "
+    "searches with matches, by state": "during a conversion, in a converted index, "
     "in an unfinished index, with a tail, during a merge, with expired keys, with expired fields, "
     "with multiple values, on an older read view, in the log",
     "searches with matches, by query": "everything, tag, number, missing value, empty value, stem, prefix, "

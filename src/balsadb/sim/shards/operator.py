@@ -91,7 +91,7 @@ class Splitter:
         if self.is_done() or self.is_stopped:
             return
         world.scheduler.after(rng.randrange(LOOK_US_MAX), self.look)
-        if not world.reference.features.shards:
+        if not world.reference.level:
             return
         configuration = world.newest_configuration()
         self._newcomers = [node for node in self._newcomers if node not in configuration.removed]

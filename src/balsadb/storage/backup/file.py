@@ -26,12 +26,10 @@ import msgspec
 
 from balsadb.errors import DataError, LocalFault, StorageError
 from balsadb.kv.protocol.event_classes import KNOWN_CLASSES
-from balsadb.kv.protocol.features import features_at
-from balsadb.kv.protocol.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
+from balsadb.kv.protocol.features import OLDEST_SERVED
 from balsadb.kv.state.cluster_settings import ClusterSettings, are_valid
 from balsadb.kv.store.records import (
     RECORDS_VERSION,
-    RECORDS_VERSION_WITHOUT_TYPES,
     decode_record,
     holds_stub,
 )
@@ -60,10 +58,8 @@ BLOCK_BYTES: Final = 256 * 1024
 """Target size of a block: it ends with the record that brings it to this size."""
 PAIR_BYTES: Final = 11
 """Maximum MessagePack overhead of one key-value pair, in bytes."""
-BLOCK_BYTES_MAX: Final = BLOCK_BYTES + KEY_BYTES_MAX + VALUE_BYTES_MAX + 1024
-"""Maximum size of a block of strings; bounds a reader's memory even if a length is corrupt."""
-TYPED_BLOCK_BYTES_MAX: Final = 1 << 30
-"""Maximum size of a block that may hold collections; a page may have several maximum-size elements."""
+BLOCK_BYTES_MAX: Final = 1 << 30
+"""Bounds a reader's memory even if a length is corrupt. A page may have several maximum-size elements."""
 SYNC_BYTES: Final = 256 * 1024 * 1024
 """Bytes written between two syncs of a backup file, so that no sync is slow enough to look like a hang."""
 
@@ -110,7 +106,7 @@ class BackupInfo(msgspec.Struct, frozen=True, omit_defaults=True):
     libraries: tuple[Kept, ...] = ()
     kinds: tuple[tuple[int, ...], ...] = ()
     settings: tuple[tuple[bytes, bytes], ...] = ()
-    """Without the entry that says that the disks are full. It and `events` are empty below level 5."""
+    """Without the entry that says that the disks are full. Backups before 0.5.0 lack it and `events`."""
     events: int = 0
     shards: tuple[PartInfo, ...] = ()
     """The shards whose states were merged, the oldest first; empty if the cluster had none."""
@@ -199,10 +195,9 @@ def describe(store: State, created_ms: Millis) -> BackupInfo:
     if isinstance(store, StateStore) and is_part(store):
         raise StorageError(f"{store.path}: this is the state of one shard, and a backup needs those of all")
     configuration = metadata.configuration
-    has_settings = features_at(metadata.level).settings_in_backups
     parts = store.parts if isinstance(store, MergedState) else [Part(store)]
     return BackupInfo(
-        state_version=metadata.level or RECORDS_VERSION_WITHOUT_TYPES,
+        state_version=max(metadata.level, OLDEST_SERVED),
         cluster_id=decode_configuration(configuration).cluster_id if configuration else b"",
         index=metadata.index,
         term=metadata.term,
@@ -215,8 +210,8 @@ def describe(store: State, created_ms: Millis) -> BackupInfo:
         births=metadata.births,
         libraries=metadata.libraries,
         kinds=metadata.kinds,
-        settings=ClusterSettings(metadata.settings).with_disks(False).changed if has_settings else (),
-        events=metadata.events if has_settings else 0,
+        settings=ClusterSettings(metadata.settings).with_disks(False).changed,
+        events=metadata.events,
         shards=tuple(part.info for part in store.parts) if isinstance(store, MergedState) else (),
         ancestors=limit_ancestors(one for part in parts for one in part.ancestors),
         missing=store.missing if isinstance(store, MergedState) else (),
@@ -331,14 +326,12 @@ class BackupReader:
 
     def blocks(self) -> Iterator[list[Pair]]:
         """Yield each block's (key, record) pairs after verifying it; verify the whole file at the end."""
-        has_types = self.info.state_version > RECORDS_VERSION_WITHOUT_TYPES
-        bytes_max = TYPED_BLOCK_BYTES_MAX if has_types else BLOCK_BYTES_MAX
         while True:
             start = self._at
             length, checksum = _BLOCK.unpack(self._take(_BLOCK.size, "a block"))
             if length == 0:
                 break
-            if length > bytes_max:
+            if length > BLOCK_BYTES_MAX:
                 raise self._damage(start, f"a block of {length} bytes is announced")
             body = self._take(length, "a block")
             if crc32c.extend(self._seed, body) != checksum:

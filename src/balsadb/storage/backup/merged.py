@@ -20,7 +20,6 @@ from operator import itemgetter, or_
 
 from msgspec.structs import replace
 
-from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.shard_map import INDEX_GAP
 from balsadb.kv.store.databases import DATABASES, Databases
 from balsadb.kv.store.metadata import StateMetadata
@@ -49,9 +48,6 @@ class MergedState:
             records += self._add(databases, number)
         states = [part.metadata for part in parts]
         settings = merge_settings([(part.settings, part.owned) for part in parts])
-        level = max(state.level for state in states)
-        if not features_at(level).derived_settings:
-            settings = settings.with_derived(())
         return replace(
             states[0],
             index=max(
@@ -60,7 +56,7 @@ class MergedState:
             term=max(state.term for state in states),
             log_time_ms=max(state.log_time_ms - state.ahead_ms for state in states),
             ahead_ms=0,
-            level=level,
+            level=max(state.level for state in states),
             keys=records,
             databases=databases.plain(),
             births=databases.last_id,

@@ -27,7 +27,7 @@ from balsadb.kv.protocol.shard_map import INDEX_GAP
 from balsadb.kv.store.expiry_index import make_expiry_entry
 from balsadb.kv.store.key_encoding import is_key
 from balsadb.kv.store.large_values import encode_stub
-from balsadb.kv.store.metadata import StateMetadata, encode_metadata, version_of
+from balsadb.kv.store.metadata import StateMetadata, encode_metadata, state_version
 from balsadb.kv.store.records import VALUE, deadline_of, decode_record, value_offset
 from balsadb.kv.types.hashes import has_deadlines
 from balsadb.raft.types import NodeId
@@ -152,7 +152,7 @@ def first_index(info: BackupInfo) -> int:
 def metadata_of(info: BackupInfo, members: Sequence[NodeId]) -> StateMetadata:
     """Return the metadata of a state that is restored from a backup."""
     return StateMetadata(
-        version=version_of(info.users, info.level),
+        version=state_version(info.level),
         index=first_index(info),
         # Start in a term above the backup's, so that no entry covered by the backup looks newer than the new
         # cluster's entries.

@@ -27,9 +27,8 @@ import msgspec
 
 from balsadb.errors import InvariantError, UsageError
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.features import TRANSPARENT
 from balsadb.kv.protocol.shard_map import ShardMap, decode_map, encode_map
-from balsadb.kv.store.metadata import StateMetadata, encode_metadata, version_of
+from balsadb.kv.store.metadata import StateMetadata, encode_metadata, state_version
 from balsadb.raft.configuration import decode_configuration, encode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.options import Recovered
@@ -131,8 +130,7 @@ def _rewrite_shards(path: str, held: StateMetadata, lost: ShardMap) -> None:
     """Replace the shard map of the recovered state at `path`, if its cluster has one."""
     if held.shards or lost.shards:
         shards = after_recovery(decode_map(held.shards), lost, held.log_time_ms)
-        # The log may end before the cluster rose to the first level whose format has a shard map.
-        version = version_of(held.users, max(held.level, TRANSPARENT))
+        version = state_version(held.level)
         with closing(StateStore(path)) as store:
             batch = store.batch()
             batch.metadata(

@@ -12,10 +12,10 @@ from balsadb.client.recipes.tasks import AsyncSteps
 from balsadb.client.recipes.threads import BlockingSteps
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.reply import Blocked, ErrorReply
 from client.recipes.oracle.scheduler import Loop, settle, simulated
 from kv.conftest import at_level, words
+from kv.old_batches import encode_batch
 
 LIMITS = {
     "maxmemory": ("CONFIG.SET maxmemory 1", "CONFIG.SET maxmemory 0"),

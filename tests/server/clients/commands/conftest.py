@@ -126,7 +126,6 @@ class FakeNode:
         self.registry = FakeRegistry(self)
         self.events = 0
         self.cluster_settings = DEFAULT_SETTINGS
-        self.level = 4
         self.shards = SimpleNamespace(ownership=UNSPLIT)
 
     def becomes(self, **changes: Any) -> None:

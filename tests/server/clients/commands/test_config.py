@@ -113,13 +113,6 @@ def test_all_settings_take_their_own_values(ask):
         assert ask("CONFIG", "SET", name, value) == "+OK"
 
 
-def test_below_feature_level_4_there_is_no_limit_and_each_node_keeps_its_policy(ask, node):
-    node.level = 3
-    assert "needs feature level 4" in ask("CONFIG", "SET", "maxmemory", "1gb")
-    assert ask("CONFIG", "SET", "maxmemory", "0", "maxmemory-policy", "allkeys-lfu") == "+OK"
-    assert ask("CONFIG", "GET", "maxmemory-policy") == {b"maxmemory-policy": b"allkeys-lfu"}
-
-
 def test_the_documentation_names_all_settings_without_effect():
     text = (Path(__file__).parents[4] / "docs" / "commands.md").read_text()
     assert [name for name in WITHOUT_EFFECT if f"`{name.decode()}`" not in text] == []

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.features import ROBUST
 from kv.conftest import Fed
 
 
@@ -30,4 +29,4 @@ def test_bgrewriteaof_compacts_the_log(ask, node):
 
 
 def test_scripts_at_level_4_do_not_know_the_new_name():
-    assert Fed(ROBUST).do([b"EVAL", b"return redis.acl_check_cmd('BGREWRITEAOF')", b"0"]).startswith("-ERR")
+    assert Fed(4).do([b"EVAL", b"return redis.acl_check_cmd('BGREWRITEAOF')", b"0"]).startswith("-ERR")

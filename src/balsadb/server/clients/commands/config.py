@@ -13,14 +13,12 @@ from typing import Final, NamedTuple
 from balsadb.kv.commands.config import CONFIG_SET, EVENTS
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import FOLLOWED, parse_classes, show_classes
-from balsadb.kv.protocol.features import TYPES
 from balsadb.kv.protocol.glob import Glob, is_literal
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError, Number
-from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, DERIVED, HIDDEN, SETTING_LEVELS
-from balsadb.kv.state.memory_limits import DATABASE_SETTINGS, LIMIT, POLICY
+from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, DERIVED, HIDDEN
+from balsadb.kv.state.memory_limits import DATABASE_SETTINGS
 from balsadb.kv.store.databases import DATABASES
-from balsadb.replica.requests.refusals import FORMING
 from balsadb.server.clients.commands import statistics
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.topology import split_address
@@ -45,7 +43,6 @@ _FIXED: Final[Mapping[bytes, bytes]] = {
     b"appendfsync": b"always",
     b"appendonly": b"yes",
     b"databases": b"%d" % DATABASES,
-    b"maxmemory": b"0",  # below feature level 4
     b"proto-max-bulk-len": b"8388608",
     b"save": b"",
 }
@@ -97,17 +94,12 @@ _TOO_MANY: Final = ErrorReply(b"ERR too many patterns in one CONFIG GET, at most
 _NO_FILE: Final = ErrorReply(b"ERR a node never writes its config file; change it, or the flags, and restart")
 
 
-def _replicated(view: NodeView) -> frozenset[bytes]:
-    """Return the names of the settings that are cluster-wide at the cluster's feature level."""
-    return frozenset(name for name in _REPLICATED if SETTING_LEVELS.get(name, 0) <= view.level)
-
-
 def parameters_of(view: NodeView) -> dict[bytes, bytes]:
     """Return all settings by name, as CONFIG GET shows them."""
     status = view.status()
     host, port = split_address(status.client_address)
     path, mode = status.unix_socket
-    replicated = {DERIVED, *_replicated(view)}
+    replicated = {DERIVED, *_REPLICATED}
     return {
         **_FIXED,
         **view.settings.shown(),
@@ -151,11 +143,6 @@ def _parse(view: NodeView, argv: list[bytes]) -> dict[bytes, bytes] | ErrorReply
     values: dict[bytes, bytes] = {}
     for written, value in zip(argv[2::2], argv[3::2], strict=True):
         name = written.lower() if len(written) <= WORD_BYTES_MAX else b""
-        if name in SETTING_LEVELS and view.level < TYPES:
-            return FORMING
-        # Below feature level 4 `maxmemory` is 0, and its policy is a setting of each node.
-        if name in _REPLICATED - _replicated(view) and name != POLICY and (name, value) != (LIMIT, b"0"):
-            return _failed(written, b"it needs feature level %d; upgrade all members" % SETTING_LEVELS[name])
         if name not in parameters:
             return ErrorReply(
                 b"ERR Unknown option or number of arguments for CONFIG SET - '%b'" % shown(written)
@@ -184,12 +171,10 @@ def _set(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     values = _parse(view, argv)
     if isinstance(values, ErrorReply):
         return values
-    for name in {LIMIT, *_replicated(view)}:
+    for name in _REPLICATED:
         values.pop(name, None)  # the dispatcher sends cluster-wide settings through the log
     for name in _LIVE.keys() & values:
         _LIVE[name].set(view, int(values.pop(name)))
-    if POLICY in values:
-        view.registry.key_frequency.choose([values[POLICY]])
     view.settings.update(values)
     return OK
 
@@ -199,15 +184,11 @@ def logged_form(view: NodeView, argv: list[bytes]) -> list[bytes] | None:
     if argv[1].upper() != b"SET":
         return None
     pairs = zip(argv[2::2], argv[3::2], strict=False)
-    values = {name.lower(): value for name, value in pairs if name.lower() in _replicated(view)}
+    values = {name.lower(): value for name, value in pairs if name.lower() in _REPLICATED}
     if EVENTS in values and view.events & FOLLOWED:
         # Keep class `d` in `notify-keyspace-events`: it enables the change feed, which a CONFIG SET must not
         # turn off.
         values[EVENTS] += b"d"
-    if values.keys() == {EVENTS}:
-        # If only `notify-keyspace-events` is set, use the internal command CONFIG.EVENTS. Unlike the general
-        # CONFIG.SET, it also works below feature level 4.
-        return [b"CONFIG.EVENTS", values[EVENTS]]
     return [CONFIG_SET, *(word for pair in values.items() for word in pair)] if values else None
 
 
@@ -215,10 +196,10 @@ def replicated_values(view: NodeView, argv: list[bytes]) -> dict[bytes, bytes] |
     """Return the cluster-wide settings that a CONFIG command sets, or the error if they can't be set."""
     if logged_form(view, argv) is None:
         return {}
-    values, replicated = _parse(view, argv), _replicated(view)
+    values = _parse(view, argv)
     if isinstance(values, ErrorReply):
         return values
-    return {name: value for name, value in values.items() if name in replicated}
+    return {name: value for name, value in values.items() if name in _REPLICATED}
 
 
 def _failed(name: bytes, reason: bytes) -> ErrorReply:

@@ -8,12 +8,9 @@ from typing import Final
 
 import msgspec
 
-from balsadb.kv.apply.splitting import SHARD
 from balsadb.kv.commands.table import specs_of
-from balsadb.kv.protocol.features import TYPES, features_at
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.store.databases import DATABASES
-from balsadb.replica.requests.refusals import FORMING
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import word
@@ -21,14 +18,6 @@ from balsadb.shards.reports import NOTIFICATIONS, TRACKING, Crossing, PlainClien
 
 CLIENTS_SHOWN_MAX: Final = 1_000
 _NOTIFYING: Final = re.compile(rb"__key(?:[^@]*@(\d\d?)__)?")
-_TOO_OLD: Final = ErrorReply(b"ERR shards need this release on all nodes; upgrade them first")
-
-
-def logged_change(view: NodeView, argv: list[bytes]) -> list[bytes] | ErrorReply:
-    """Return the command that RAFT SHARD puts into the log."""
-    if view.level < TYPES:
-        return FORMING
-    return [SHARD, *argv[2:]] if features_at(view.level).shards else _TOO_OLD
 
 
 def report(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

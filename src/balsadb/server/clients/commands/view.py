@@ -95,7 +95,7 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     keys_by_database: tuple[int, ...] = ()
     """Number of keys in each database."""
     expiring_by_database: tuple[int, ...] = ()
-    """Number of keys with a TTL in each database; 0 below feature level 4."""
+    """Number of keys with a TTL in each database."""
     bytes_by_database: tuple[int, ...] = ()
     """Size of each database as `maxmemory` counts it; empty while the cluster has no memory limit."""
     is_measuring: bool = False

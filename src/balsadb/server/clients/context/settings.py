@@ -11,7 +11,6 @@ from collections.abc import Mapping
 from typing import Final
 
 from balsadb.kv.protocol.setting_types import Choice, Number, Setting, default_of
-from balsadb.kv.state.memory_limits import POLICIES
 
 _INT_MAX: Final = 2**31 - 1
 
@@ -47,11 +46,9 @@ WITHOUT_EFFECT: Final[Mapping[bytes, Setting]] = {
     b"lazyfree-lazy-server-del": Choice(b"no"),
     b"lazyfree-lazy-user-del": Choice(b"no"),
     b"lazyfree-lazy-user-flush": Choice(b"no"),
-    # Settings that tune Redis' eviction. The policy is stored here only below feature level 4, where it
-    # enables the access counts of OBJECT FREQ (`server.clients.services.hotkeys`).
+    # Settings that tune Redis' eviction.
     b"lfu-decay-time": Number(1, most=_INT_MAX),
     b"lfu-log-factor": Number(10, most=_INT_MAX),
-    b"maxmemory-policy": Choice(b"noeviction", POLICIES),
     b"maxmemory-samples": Number(5, least=1, most=64),
     # In Redis, this setting enables the per-command timing that LATENCY HISTOGRAM reports.
     b"latency-tracking": Choice(b"no"),

@@ -11,7 +11,6 @@ from balsadb.kv.commands.crossing import changes_catalog
 from balsadb.kv.commands.raft import BARRIER
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS
-from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply
 from balsadb.kv.protocol.wrappers import (
     EXEC_READ,
@@ -33,7 +32,6 @@ from balsadb.server.telemetry.counters import CommandCounts
 # Enum members are cached in globals, because looking one up for every command is measurably slow.
 _WRITE: Final = Kind.WRITE
 _ONCE: Final = COMMANDS[b"ONCE"]
-_FLUSHALL: Final = COMMANDS[b"FLUSHALL"]
 _FUNCTION: Final = COMMANDS[b"FUNCTION"]
 _SLOTS_READ: Final = COMMANDS[SLOTS_READ]
 _SLOTS_WRITE: Final = COMMANDS[SLOTS_WRITE]
@@ -220,7 +218,7 @@ class CommandGroup:
             if command.kind is not _WRITE or inner.subcommands or not view.may_batch(argv):
                 # The script may be slow, so end the group and let other clients be served first.
                 self.ended = True
-        if command.is_for_all_slots and self.is_for_one_shard(view) and _has_parts(command, view):
+        if command.is_for_all_slots and self.is_for_one_shard(view):
             command = _SLOTS_WRITE if command.kind is _WRITE else _SLOTS_READ
             argv = [command.name, OWN_SLOTS, *argv]
         self.add(command, argv, view)
@@ -358,11 +356,6 @@ def read_prefix(user: bytes, born: int, database: int) -> list[bytes]:
 def prefixed(prefix: list[bytes], reads: list[list[bytes]]) -> list[list[bytes]]:
     """Return reads with a `read_prefix` before each."""
     return [prefix + argv for argv in reads]
-
-
-def _has_parts(command: Command, view: NodeView) -> bool:
-    """Tell whether a shard can run its part of a command for all slots."""
-    return command is not _FLUSHALL or features_at(view.level).flush_by_shard
 
 
 def names_of(request: Request) -> list[bytes]:

@@ -14,7 +14,6 @@ from balsadb.kv.apply.runners import refuse_once
 from balsadb.kv.commands.table import COMMANDS, Kind, lookup, wrong_arity
 from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, NOT_ONCE
-from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
@@ -235,7 +234,7 @@ class Dispatcher:
         elif not _may_block(handling, argv):
             group.take(command, argv, self._view)
         elif group.stands_alone():
-            if command is _BLMPOP and word(argv[-1]) == b"NOPOP" and features_at(self._view.level).nopop:
+            if command is _BLMPOP and word(argv[-1]) == b"NOPOP":
                 group.add_read([command.name, *argv[1:]])  # it only waits, so it needs no log entry
                 group.size += sum(len(argument) for argument in argv)
             else:

@@ -12,11 +12,12 @@ from os import urandom
 from time import monotonic_ns
 from typing import Final
 
+from balsadb.kv.apply.splitting import SHARD
 from balsadb.kv.commands import memory
 from balsadb.kv.commands.raft import BARRIER
 from balsadb.kv.commands.table import COMMANDS, Command
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
+from balsadb.kv.protocol.reply import OK, Reply, Status
 from balsadb.kv.protocol.wrappers import OWN_SLOTS, SLOTS_READ
 from balsadb.replica.requests.relayed import AWAIT_SUBSCRIPTIONS
 from balsadb.server.clients.commands import acl, run
@@ -30,7 +31,6 @@ from balsadb.server.clients.commands.pubsub import (
     delays_subscribing,
 )
 from balsadb.server.clients.commands.sentinel import awaits_leader
-from balsadb.server.clients.commands.shards import logged_change
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState, Replies
 from balsadb.server.clients.context.login import Login
@@ -256,9 +256,8 @@ class NodeCommands:
             group.add_read([b"RAFT.DIGESTAT", argv[2]])
         elif subcommand != b"SHARD" or len(argv) == 2:
             self._answer(group, command, argv)
-        elif isinstance(change := logged_change(self._view, argv), ErrorReply):
-            group.say(self._state, self._counts, change)
         else:
+            change = [SHARD, *argv[2:]]
             group.add_write(change)
             group.size += sum(map(len, change))
 

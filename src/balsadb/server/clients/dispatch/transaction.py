@@ -13,13 +13,10 @@ from balsadb.kv.commands.table import Command, Kind
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.command_slots import NO_REVISION
 from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed
-from balsadb.kv.protocol.features import TYPES, features_at
 from balsadb.kv.protocol.numbers import is_database
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
 from balsadb.kv.protocol.wrappers import is_once, unwrap_once, wrap_transaction
-from balsadb.replica.requests.refusals import FORMING
 from balsadb.server.clients.commands import run
-from balsadb.server.clients.commands.config import logged_form
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import word
@@ -193,7 +190,7 @@ class Transactions:
             transaction.writes = True
             if is_database(argv[1]):
                 transaction.select = argv
-        elif command.name == b"CONFIG" and features_at(self._view.level).settings_in_transactions:
+        elif command.name == b"CONFIG":
             config = transaction.config or QueuedConfig(self._state, self._view)
             transaction.config, answer = config, config.queue(argv)
             group.count_time()
@@ -201,13 +198,12 @@ class Transactions:
             answer = partial(run, self._state, self._view, argv)
         elif command.name == b"UNWATCH":
             answer = partial(_same, OK)  # UNWATCH has nothing to do, since EXEC unwatches all keys
-        elif command.name in SCANS and features_at(self._view.level).scans_inside:
+        elif command.name in SCANS:
             # RANDOMKEY makes the transaction a write, because it needs the random generator of a log entry.
             transaction.writes |= command.handler is None
         elif command.kind not in (_READ, _WRITE) or command.unlogged or b"no_multi" in command.flags:
             # Reject commands with node-specific results: a transaction may go into the log (rule S4).
-            is_early = self._view.level < TYPES and (command.name in SCANS or command.name == b"CONFIG")
-            self.refuse(group, FORMING if is_early else _NOT_IN_MULTI, argv)
+            self.refuse(group, _NOT_IN_MULTI, argv)
             return
         elif command.subcommands:
             try:
@@ -234,8 +230,6 @@ class Transactions:
 
     def _is_local(self, command: Command, argv: list[bytes]) -> bool:
         """Tell whether a command may be queued, and is answered by this node rather than by the replica."""
-        if command.name == b"CONFIG":
-            return logged_form(self._view, argv) is None
         subcommands = _SUBCOMMANDS_IN_MULTI.get(command.name)
         return command.name in _LOCAL_IN_MULTI if subcommands is None else word(argv[1]) in subcommands
 

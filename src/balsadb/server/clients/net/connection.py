@@ -65,7 +65,7 @@ class ClientConnection(Client):
         self._registry = registry
         self._input = ClientInput()
         self._order = ConnectionOrder(self)
-        self._replies = ReplyQueue(registry.counts, registry.view)
+        self._replies = ReplyQueue(registry.counts)
         self._flow = FlowControl(registry, self._input, self._replies, self._order)
         self._dispatcher = Dispatcher(self.state, registry.view, registry.counts)
         self._gate: Dispatch | None = None
@@ -123,7 +123,7 @@ class ClientConnection(Client):
         self.transport = None
         self._registry.forget(self.state)
         self._input.clear()
-        self._replies = ReplyQueue(self._registry.counts, self._registry.view)
+        self._replies = ReplyQueue(self._registry.counts)
         # Break the reference cycle between the connection and its `ConnectionOrder`, so that the connection
         # is freed without the garbage collector. Requests in flight keep the old `ConnectionOrder` and still
         # reach the connection through it.

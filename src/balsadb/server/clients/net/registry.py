@@ -305,9 +305,9 @@ class ClientRegistry:
         self.subscribers.count_receivers(messages)
 
     def _counting_peers(self) -> list[NodeId]:
-        """Return the nodes with which subscriber counts are exchanged. Older releases know no such report."""
+        """Return the nodes with which subscriber counts are exchanged."""
         replica = self.replica
-        if not replica.view.features.subscriber_counts or replica.removed:
+        if replica.removed:
             return []
         return [node for node in replica.configuration.everyone() if node != replica.view.id]
 

@@ -6,16 +6,12 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.requests.request import Request, RequestKind
 from balsadb.resp.encode import encode_pieces, encode_short
 from balsadb.server.clients.commands.pubsub import SUBSCRIBING, delays_subscribing
-from balsadb.server.clients.commands.view import NodeView
-from balsadb.server.clients.context.lifted_errors import with_hint, with_hints
 from balsadb.server.clients.context.replies import tagged, word
 from balsadb.server.clients.dispatch.command_group import names_of
-from balsadb.server.clients.dispatch.transaction import QUEUED_COMMANDS_MAX
 from balsadb.server.telemetry.counters import CommandCounts
 
 _REFUSAL: Final = ErrorReply  # a local alias is faster than an imported name, even in compiled code
@@ -73,9 +69,8 @@ class ReplyQueue:
         "unanswered",
     )
 
-    def __init__(self, counts: CommandCounts, view: NodeView) -> None:
+    def __init__(self, counts: CommandCounts) -> None:
         self._counts = counts
-        self._view = view
         self.items: list[bytes | Request] = []
         """The queue, in command order: encoded bytes for a locally made reply, else the request to the
         replica."""
@@ -229,8 +224,6 @@ class ReplyQueue:
             reply = replies[0]
             if type(reply) is _REFUSAL:
                 reply = self._refused(request, names_of(request)[0], reply)
-            elif (request.scripts or request.transaction) and isinstance(reply, list):
-                reply = self._transaction_reply(reply)
             if resp3 is None:
                 return 0
             short = encode_short(reply, resp3)
@@ -245,8 +238,6 @@ class ReplyQueue:
             if type(reply) is _REFUSAL:
                 names = names or names_of(request)
                 reply = self._refused(request, names[cursor], reply)
-            elif request.scripts and isinstance(reply, list) and self._pieces is None:
-                reply = self._transaction_reply(reply)
             encoded = b"" if resp3 is None else encode_short(reply, resp3) if self._pieces is None else None
             if encoded is not None:
                 parts.append(encoded)
@@ -268,16 +259,7 @@ class ReplyQueue:
     def _refused(self, request: Request, name: bytes, error: ErrorReply) -> Reply:
         """Count an error, and return it as it is sent."""
         self._counts.refused(lookup(name), error)
-        error = with_hint(error, features_at(self._view.level))
         return tagged(error, request.order.owner.state.tag) if error.by_node else error
-
-    def _transaction_reply(self, replies: list[Reply]) -> Reply:
-        """Return an array that may be the reply of EXEC, as it is sent."""
-        if len(replies) <= QUEUED_COMMANDS_MAX:
-            for reply in replies:
-                if type(reply) is _REFUSAL:
-                    return with_hints(replies, features_at(self._view.level))
-        return replies
 
     def _encode_long(self, reply: Reply, resp3: bool, parts: list[bytes]) -> int:
         """Encode the next pieces of a long reply; return their size. At its end `_pieces` is None."""

@@ -4,7 +4,7 @@ import {byId, bytes, count, make} from "./dom.js";
 
 const NEARLY_FULL = 0.9;
 
-/** Return a node's memory in a few words. Nodes before 0.6.0 have no budget. */
+/** Return a node's memory in a few words. */
 export const memoryOf = (figures) => figures.memory_budget_bytes
   ? `${bytes(figures.memory_used_bytes)} (${Math.round(100 * figures.memory_used_bytes / figures.memory_budget_bytes)}%)` : bytes(figures.memory_bytes);
 

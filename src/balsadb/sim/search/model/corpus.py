@@ -109,7 +109,6 @@ class State:
         segments = list(index.texts.all())
         facts = {
             "in an unfinished index": index.unindexed is not None,
-            "in an index of level 5": not self._space.features.text_segments,
             "during a conversion": index.conversion,
             "in a converted index": index.conversion is None and index.tokenizer.name == b"ascii",
             "with a tail": any(one.sealed < one.slots for one in segments),
