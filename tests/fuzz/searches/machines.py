@@ -12,7 +12,7 @@ from greenlet import getcurrent, greenlet
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.read_view import ReadIsLong
 from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import Reply
+from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.store.metadata import decode_metadata
 from balsadb.sim.search.model.corpus import State
 from balsadb.sim.search.queries import Question
@@ -99,15 +99,15 @@ class SearchMachines(Machines):
             search.task.throw()
 
     def _check_search(self, step: Step) -> bytes:
-        """Also require the very same reply from a node that can't import numpy."""
+        """Also require the very same reply from a node that can't import numpy, if it can answer."""
         expected = super()._check_search(step)
-        if b"$v" in step.question.argv[2]:
-            return expected
         argv = step.question.signed(self.cold, step.database)
         cache = self.cold.state.search_cache
         with patch.multiple(cache, has_numpy=False, numpy_problem=b"refused"), no_cycles():
             reply = self.cold.read(argv)
         raise_failed_read(self.cold.observed)
+        if isinstance(reply, ErrorReply) and b"needs numpy" in reply.text:
+            return expected
         if step.question.argv[0] == b"FT.AGGREGATE":  # whose order is not specified
             self.checker.check(step.question, reply, [self._state])
         else:

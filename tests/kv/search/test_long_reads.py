@@ -12,7 +12,7 @@ import pytest
 from greenlet import getcurrent, greenlet
 
 from balsadb.kv.documents.joining import enclose
-from balsadb.kv.search import expansion, matching, vector_format
+from balsadb.kv.search import expansion, vector_format
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.vectors import preparation
 from balsadb.kv.store.work_meter import WorkMeter
@@ -223,21 +223,6 @@ def test_a_long_expansion_can_be_suspended(monkeypatch):
         read.switch()
         done.append(len(ranges))
     assert max(after - before for before, after in pairwise(done)) < 6_000 <= len(ranges)
-
-
-@pytest.mark.parametrize("level", [5, 6])
-def test_a_search_without_numpy_runs_in_steps_and_reserves_its_memory(monkeypatch, level):
-    fed = Fed(level)
-    fed.do("FT.CREATE i SCHEMA t TEXT")
-    fed.do("HSET k t " + "ab,ac," * 10_000 + "end")
-    monkeypatch.setattr(matching, "has_numpy", lambda _: False)
-    meter = fed.machine.meter
-    steps = []
-    meter.on_interval = lambda: steps.append(1)
-    before = meter.reserved
-    assert fed.read("FT.SEARCH i a*,end SLOP 0 INORDER NOCONTENT") == [1, b"k"]
-    assert len(steps) > 200
-    assert meter.reserved - before > 8 * 20_000
 
 
 @pytest.mark.slow

@@ -3,7 +3,10 @@
 import dataclasses
 import math
 import random
+import re
+import tomllib
 from itertools import product
+from pathlib import Path
 
 import pytest
 
@@ -288,15 +291,15 @@ def test_a_long_question_leaves_the_live_state_before_it_reads_a_word(sizes, pag
     assert not pages_read
 
 
-def test_without_numpy_words_have_the_same_answer_and_only_their_rows_are_read(cost):
+def test_without_numpy_tags_are_found_and_words_name_a_version_that_may_be_installed():
     fed = filled(200)
-    question = search('"rare word"', "WITHSCORES")
-    expected = fed.read(question)
     fed.machine.state.search_cache.has_numpy = False
     fed.machine.state.search_cache.numpy_problem = b"too old"
     assert fed.read(search("@kind:{k1}", "NOCONTENT SORTBY n DESC LIMIT 0 1")) == [67, b"d199"]
-    assert fed.read(question) == expected
-    assert cost(fed, question)[1] == 40
+    said = fed.read(search("rare"))
+    assert said.startswith("-ERR a search by words needs numpy, which this node can't import: too old; ")
+    project = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text())["project"]
+    assert re.search(r"install (numpy==[\d.]+)", said)[1].replace("==", ">=") in project["dependencies"]
 
 
 def test_thousands_of_entries_for_a_word_in_few_documents_leave_it_rare(fed):

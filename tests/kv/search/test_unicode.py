@@ -9,7 +9,7 @@ import pytest
 
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.protocol.limits import CURRENT
-from balsadb.kv.search import expansion, matching, rows
+from balsadb.kv.search import expansion, rows
 from balsadb.kv.search.words.tokenizers import encoded
 from kv.conftest import RAISE_LEVEL, Fed
 
@@ -131,12 +131,6 @@ CASES = [
 @pytest.mark.parametrize(("query", "options", "found"), CASES)
 def test_a_query_finds_its_words(texts, query, options, found):
     assert find(texts, query, options) == found
-
-
-@pytest.mark.slow
-def test_a_node_without_numpy_finds_the_same(texts, monkeypatch):
-    monkeypatch.setattr(matching, "has_numpy", lambda _: False)
-    assert [(query, options, find(texts, query, options)) for query, options, _ in CASES] == CASES
 
 
 @pytest.mark.slow

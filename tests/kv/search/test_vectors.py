@@ -225,7 +225,8 @@ def test_a_node_that_can_not_import_numpy_says_why_and_tries_only_once(fed, monk
     create(fed, 2)
     store(fed, [[1, 2]])
     said = "-ERR a search by vectors needs numpy, which this node can't import: "
-    said += f"{failure.__name__}: built for (X86_V2)"
+    said += f"{failure.__name__}: built for (X86_V2); "
+    said += "on a CPU below x86-64-v2, install numpy==2.3.5 and restart the node"
     assert [ask(fed, "*=>[KNN 1 @v $q AS d]", [1, 2]) for _ in range(2)] == [said, said]
     assert tries == ["numpy"]
     assert fed.read("FT.SEARCH i @t:{0} NOCONTENT") == [1, b"0"]

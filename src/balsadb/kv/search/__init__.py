@@ -18,7 +18,6 @@ Queries:
     scoring            BM25 and the other scores
     vectors            the nearest vectors; `nearest` applies a filter to them
     matching           finds the documents: by their rows, or by `evaluation` with numpy (`numpy_import`)
-    by_rows            finds words without numpy
     estimates          moves a long search to a read view before it has worked
     visibility         what is hidden from a caller, and what is not indexed yet
 

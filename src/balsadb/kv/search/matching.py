@@ -2,7 +2,6 @@
 
 Words, and conditions with many candidates, are left to `evaluation`. Otherwise the most selective condition
 gives the candidates, and their rows decide. That needs no numpy, and is how a search runs in the log.
-Without numpy, words are left to `by_rows`.
 """
 
 from __future__ import annotations
@@ -10,11 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from balsadb.kv.search.by_rows.search import RowSearch
 from balsadb.kv.search.conditions import EVERYTHING, Source
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.nearest import Filter, nearest_rows
-from balsadb.kv.search.numpy_import import has_numpy
+from balsadb.kv.search.numpy_import import has_numpy, require_numpy
 from balsadb.kv.search.query import Query
 from balsadb.kv.search.ranking import Order, Page, Scored
 from balsadb.kv.search.terms import Row
@@ -59,15 +57,14 @@ class Matcher:
         if self._query.nearest is not None:
             return Page(self._nearest(self._query.nearest, source))
         if (selection := self._select(source)) is None:
-            if condition.has_words:
-                return Page(RowSearch(self.visibility, self._query, self._is_scored).matches())
             return Page((row, 0.0) for row in self._candidates(source) if self._accepts(row))
         return selection.rows_from(start) if order is None else selection.page(order, start, end)
 
     def _select(self, source: Source | None) -> Selection | None:
         space = self._space
-        pays = self._query.condition.has_words or (space.is_reader and self._count(source) > FEW_CANDIDATES)
-        if not (pays and has_numpy(space)):
+        if self._query.condition.has_words:
+            require_numpy(space, b"words")
+        elif not (space.is_reader and self._count(source) > FEW_CANDIDATES and has_numpy(space)):
             return None
         from balsadb.kv.search.evaluation.selection import Selection
 

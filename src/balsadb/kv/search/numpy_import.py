@@ -22,15 +22,19 @@ def has_numpy(space: Keyspace) -> bool:
     return cache.has_numpy
 
 
-def require_numpy(space: Keyspace) -> None:
-    """Raise CommandFailed unless a search by vectors can use numpy."""
+def require_numpy(space: Keyspace, what: bytes) -> None:
+    """Raise CommandFailed unless numpy can be imported. `what` is that by which the query searches."""
     if not has_numpy(space):
-        problem = space.state.search_cache.numpy_problem
-        raise search_error(b"ERR a search by vectors needs numpy, which this node can't import: %b", problem)
+        raise search_error(
+            b"ERR a search by %b needs numpy, which this node can't import: %b; "
+            b"on a CPU below x86-64-v2, install numpy==2.3.5 and restart the node",
+            what,
+            space.state.search_cache.numpy_problem,
+        )
 
 
 def _try_numpy(meter: WorkMeter) -> bytes:
-    """Return why numpy can't be imported, or nothing. Its wheels refuse CPUs below x86-64-v2."""
+    """Return why numpy can't be imported, or nothing. From 2.4 on, it refuses CPUs below x86-64-v2."""
     try:
         import_module("numpy")
         import_module("numpy.ma")  # which numpy.unique would import on the event loop

@@ -1,4 +1,4 @@
-"""The conditions on words, and on their positions. `evaluation` or `by_rows` decides them."""
+"""The conditions on words, and on their positions. `evaluation` decides them."""
 
 from __future__ import annotations
 

@@ -154,7 +154,7 @@ def _parse_vector(scanner: Scanner, space: Keyspace, index: Index, name: bytes) 
         text = b"ERR query vector blob size (%d) does not match index's expected size (%d)"
         raise search_error(text % (len(data), format.size))
     check_unlogged(space, b"a search by vectors")
-    require_numpy(space)
+    require_numpy(space, b"vectors")
     from balsadb.kv.search.vectors.search import VectorSearch
 
     return VectorSearch(space, index, field, format, data)

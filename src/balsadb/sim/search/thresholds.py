@@ -14,8 +14,6 @@ from balsadb.kv.protocol.limits import Limits
 CHANGE_BYTES: Final = 1024 * 1024
 """The write budget. A script or transaction that exceeds it is undone."""
 SCALED: Final[dict[str, dict[str, tuple[int, ...]]]] = {
-    "by_rows.number_set": {"BLOCK_NUMBERS": (1, 4)},
-    "by_rows.occurrences": {"SLICE_ITEMS": (2,)},
     "conditions": {"_ROWS_AT_ONCE": (2,), "_FEW_TERMS": (0, 4)},
     "estimates": {"LONG_UNITS": (0,)},
     "evaluation.arrays": {
