@@ -13,10 +13,14 @@ SEARCH_BUGS = (
         focus=SEARCHES,
     ),
     mutant(
-        "scores count the old entries of converted documents",
+        "scores leave out the words of unconverted documents",
         "X2",
         30,
-        ("kv.search.evaluation.unconverted:Unconverted.counts", "if not self._old.is_exact:", "if False:"),
+        (
+            "kv.search.evaluation.selection:Selection._gather_statistics",
+            "rows(self._unconverted)",
+            "rows(NO_NUMBERS)",
+        ),
         focus=SEARCHES,
     ),
     fuzzed(

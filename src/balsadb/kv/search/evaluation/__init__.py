@@ -10,7 +10,6 @@ Importing a module of this package imports numpy. No logged command uses it (rul
     postings      the frequencies and positions of words
     scopes        the stored documents, or a batch of rows
     evaluator     the documents of a scope that meet a condition
-    unconverted   the rows that still have their words
     matches       stored documents that are listed only if their number and a page are not enough
     sorting       the first matches in the order of a field
     selection     all documents that a caller finds

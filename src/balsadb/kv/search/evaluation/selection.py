@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from heapq import merge
 from itertools import chain
 
 import numpy as np
@@ -14,10 +13,9 @@ from balsadb.kv.search.evaluation.entries import Entries
 from balsadb.kv.search.evaluation.evaluator import Evaluator
 from balsadb.kv.search.evaluation.matches import AllBut, Counted, Matches
 from balsadb.kv.search.evaluation.parts import StoredParts
-from balsadb.kv.search.evaluation.scopes import StoredScope, batches
+from balsadb.kv.search.evaluation.scopes import Batch, StoredScope, batches
 from balsadb.kv.search.evaluation.segment_cache import SegmentCache
 from balsadb.kv.search.evaluation.sorting import FieldOrder
-from balsadb.kv.search.evaluation.unconverted import Unconverted
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.nearest import Filter
 from balsadb.kv.search.query import Query
@@ -39,21 +37,27 @@ class Selection(Source):
         self._condition = query.condition
         self._among = None if visibility.keys is None else entries.of_keys(iter(visibility.keys))
         words = words_among(query.condition, arrays.meter)
-        self._unconverted = Unconverted(entries, query.condition, words, self._among)
+        self._unconverted = NO_NUMBERS
+        """The rows whose words are in no segment yet. Like unindexed ones, all of them are tested."""
+        if words and index.conversion is not None:
+            self._unconverted = np.fromiter(index.old_words.numbers(arrays.meter), np.int64)
+            arrays.meter.reserve(self._unconverted.nbytes)
         self._scorer = query.scorer if is_scored and words and query.scorer.counts_words else None
         parts = StoredParts(SegmentCache(visibility.space, index), arrays.meter)
         self._evaluator = Evaluator(StoredScope(entries, parts), index, arrays, self._scorer)
         self._stored: Matches | None = None
-        if self._scorer is not None and (self._unconverted.may_exist or not visibility.is_all_stored):
+        if self._scorer is not None and self._has_others:
             self._gather_statistics(self._scorer, words)
 
     def _gather_statistics(self, scorer: Scorer, words: list[Word]) -> None:
         """Count the documents of all scopes, before any of them is scored."""
-        for word, count in zip(words, self._unconverted.counts(words), strict=True):
-            scorer.having[word] = count + self._evaluator.count(word)
-        for batch in batches(self._visibility.unindexed_rows(), self._arrays):
-            scorer.documents += len(batch.rows)
-            scorer.length += batch.length
+        for word in words:
+            scorer.having[word] = self._evaluator.count(word)
+        rows = chain(self._entries.rows(self._unconverted), self._visibility.unindexed_rows())
+        for batch in batches(rows, self._arrays):
+            unindexed = Batch([row for row in batch.rows if not row.number], self._arrays)
+            scorer.documents += len(unindexed.rows)
+            scorer.length += unindexed.length
             evaluator = Evaluator(batch, self._index, self._arrays, None)
             for word in words:
                 scorer.having[word] += evaluator.count(word)
@@ -71,7 +75,9 @@ class Selection(Source):
         arrays = self._arrays
         condition = _unwrapped(self._condition)
         hidden = entries.having(self._visibility.outdated)
-        if self._among is None and not self._unconverted.may_exist:
+        if len(self._unconverted):
+            hidden = arrays.distinct([hidden, self._unconverted])
+        if self._among is None:
             unlisted: Matches | None = None
             if (negated := _negated(condition)) is not None:
                 excluded = chain([hidden], (self._evaluator.find(one).numbers for one in negated))
@@ -82,8 +88,7 @@ class Selection(Source):
                 unlisted = None if expired is None or len(expired) else Counted(entries, condition)
             if unlisted is not None:
                 return unlisted
-        found = self._unconverted.remove_from(self._evaluator.find(condition, self._among))
-        found = arrays.without(found, hidden)
+        found = arrays.without(self._evaluator.find(condition, self._among), hidden)
         if (expired := self._expired(len(found.numbers))) is None:
             is_visible = (self._visibility.shows(row.key) for row in entries.rows(found.numbers))
             found = found.only(np.fromiter(is_visible, np.bool_))
@@ -124,18 +129,18 @@ class Selection(Source):
             for at, score in zip(found.numbers.tolist(), found.all_scores().tolist(), strict=True):
                 yield batch.rows[at], score
 
-    def _old_matches(self) -> Iterator[Scored]:
-        rows = self._unconverted.rows(self._unconverted.candidates)
-        return self._passing(row for row in rows if not self._visibility.is_outdated(row))
+    def _other_matches(self) -> Iterator[Scored]:
+        visibility = self._visibility
+        current = (row for row in self._entries.rows(self._unconverted) if not visibility.is_outdated(row))
+        return self._passing(chain(current, visibility.unstored_rows()))
 
     # ------------------------------------------------------------------ all
 
     def rows_from(self, start: int) -> Page:
-        """Return the matches in the order of their numbers, perhaps without the first `start`."""
+        """Return the stored matches by their numbers, perhaps without the first `start`, and the others."""
         matches = self._matches()
         skipped = 0 if self._has_others else min(start, matches.total)
-        rows = merge(self._in_order(skipped), self._old_matches(), key=lambda one: one[0].number)
-        return Page(chain(rows, self._passing(self._visibility.unstored_rows())), skipped)
+        return Page(chain(self._in_order(skipped), self._other_matches()), skipped)
 
     def _in_order(self, start: int) -> Iterator[Scored]:
         """Read longer and longer pages, since the caller may stop early."""
@@ -148,7 +153,7 @@ class Selection(Source):
 
     @property
     def _has_others(self) -> bool:
-        return len(self._unconverted.candidates) > 0 or not self._visibility.is_all_stored
+        return len(self._unconverted) > 0 or not self._visibility.is_all_stored
 
     def page(self, order: Order, start: int, end: int) -> Page:
         """Return at least the matches between two positions of an order."""
@@ -165,9 +170,7 @@ class Selection(Source):
             if (first := by_field.first(matches, self._condition, end)) is None:
                 return self.rows_from(0)
             numbers = first[start:]
-        rows = chain(
-            self._read(numbers), self._old_matches(), self._passing(self._visibility.unstored_rows())
-        )
+        rows = chain(self._read(numbers), self._other_matches())
         return Page(rows, start, matches.total - start - len(numbers))
 
     # ------------------------------------------------------------------ as the filter of the nearest
@@ -181,13 +184,13 @@ class Selection(Source):
     def count(self, index: Index) -> int:
         """Return an upper bound of the stored matches. Without words, none is listed for that."""
         if self._condition.has_words or self._among is not None:
-            return self._matches().total + len(self._unconverted.candidates)
+            return self._matches().total + len(self._unconverted)
         source = self._condition.narrowest(index, self._arrays.meter)
         return index.counts[0] if source is None else source.count(index)
 
     def numbers(self, index: Index) -> bytes:
         """Return at least the numbers of the stored matches."""
-        numbers = self._arrays.distinct([self._matches().found.numbers, self._unconverted.candidates])
+        numbers = self._arrays.distinct([self._matches().found.numbers, self._unconverted])
         return self._arrays.run(len(numbers), lambda: numbers.astype(">u8").tobytes())
 
     def _accepts(self, row: Row) -> bool:

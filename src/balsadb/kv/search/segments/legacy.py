@@ -6,13 +6,16 @@ deletes the entries and their vocabulary a leaf at a time.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from balsadb.kv.search import layout
-from balsadb.kv.search.layout import NUMBER_BYTES
+from balsadb.kv.search.layout import NUMBER_BYTES, between
 from balsadb.kv.search.size import discount_entries, uncounted
 from balsadb.kv.search.terms import FIELD_BYTES, WORD_END, Row, decode_row, is_word
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import end_of
 from balsadb.kv.store.pages import Collection
+from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.btree import ABSENT, LEAF_ITEMS, Tree
 
 
@@ -27,14 +30,9 @@ class OldWords:
         self._vocabulary = Tree(space, root, layout.OLD_VOCABULARY)
 
     @property
-    def is_exact(self) -> bool:
-        """Tell whether all entries of words belong to unconverted rows."""
-        return not layout.has_segments(self._root)
-
-    @property
     def first(self) -> int | None:
         """The least number that an unconverted row can have; None if there is no such row."""
-        if self.is_exact:
+        if not layout.has_segments(self._root):
             return 1
         left: list[int] = self._root.extra[layout.UNCONVERTED]
         return left[0] if left and left[0] <= left[1] else None
@@ -43,6 +41,15 @@ class OldWords:
         """Return a document's row if it is unconverted."""
         data = self._rows.get(number.to_bytes(NUMBER_BYTES))
         return row if data is not ABSENT and (row := decode_row(data)).words else None
+
+    def numbers(self, meter: WorkMeter) -> Iterator[int]:
+        """Yield the numbers of the unconverted rows. That reads all rows from the first of them on."""
+        if (first := self.first) is not None:
+            for _, rows in between(self._rows, first.to_bytes(NUMBER_BYTES), b"\xff"):
+                for row in map(decode_row, rows):
+                    meter.add(4 + len(row.terms) // 16)
+                    if row.words:
+                        yield row.number
 
     def abandon(self, terms: list[bytes]) -> list[bytes]:
         """Leave the entries of a replaced row's words to the conversion, and return its other terms."""
