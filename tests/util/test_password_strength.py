@@ -39,7 +39,7 @@ SHORT_ENDS = [
 @pytest.mark.parametrize("content", SHORT_ENDS, ids=range(len(SHORT_ENDS)))
 def test_the_short_end_of_a_wrapped_secret_does_not_log_in(content):
     said = []
-    passwords = Passwords(lambda: read_passwords(content, "the file", said.append))
+    passwords = Passwords(lambda: read_passwords(content.decode(), "the file", said.append))
     first, end = content.split()
     assert [passwords.accepts(one) for one in (end, end + b"\n", b"other\n" + end)] == [False] * 3
     assert [passwords.accepts(one) for one in (first, first + end, content)] == [True] * 3
@@ -50,14 +50,14 @@ def test_the_short_end_of_a_wrapped_secret_does_not_log_in(content):
 def test_a_long_end_may_be_a_new_password_and_gets_a_caution():
     said = []
     content = wrapped(in_base64(80), 64)
-    assert read_passwords(content, "the file", said.append) == tuple(content.split())
+    assert read_passwords(content.decode(), "the file", said.append) == tuple(content.split())
     assert ["wrapped" in sentence for sentence in said] == [True]
 
 
 @pytest.mark.parametrize("size", [97, 144, 200])
 def test_three_lines_are_refused_with_their_cause(size):
     with pytest.raises(UsageError, match="look like one wrapped secret"):
-        read_passwords(wrapped(in_base64(size), 64), "the file")
+        read_passwords(wrapped(in_base64(size), 64).decode(), "the file")
 
 
 @pytest.mark.parametrize(
@@ -75,7 +75,7 @@ def test_three_lines_are_refused_with_their_cause(size):
 )
 def test_an_old_and_a_new_password_are_both_valid(lines):
     said = []
-    found = read_passwords("\n".join(lines).encode(), "the file", said.append)
+    found = read_passwords("\n".join(lines), "the file", said.append)
     assert (found, count_passwords(found)) == (tuple(line.encode() for line in lines), 2)
     assert [sentence for sentence in said if "wrapped" in sentence] == []
 
@@ -83,7 +83,7 @@ def test_an_old_and_a_new_password_are_both_valid(lines):
 @pytest.mark.parametrize(("other", "cautions"), [("---", 1), ("EOF", 1), (secret(32, 1).hex(), 0)])
 def test_a_weak_line_beside_a_strong_one_gets_a_caution(other, cautions):
     said = []
-    read_passwords(f"{other}\n{secret(32).hex()}\n".encode(), "the file", said.append)
+    read_passwords(f"{other}\n{secret(32).hex()}\n", "the file", said.append)
     assert ["can be guessed" in sentence for sentence in said] == [True] * cautions
 
 

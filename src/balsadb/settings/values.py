@@ -32,9 +32,8 @@ def flag(name: str) -> str:
 
 def parse_text(value: object, name: str) -> str:
     """Parse a string that is not empty."""
-    # An environment variable that was set from a file written on Windows may include a line ending or a
-    # byte-order mark.
-    text = value.strip("\ufeff\r\n") if isinstance(value, str) else ""
+    # An environment variable that was set from a file written on Windows may include a line ending.
+    text = value.strip("\r\n") if isinstance(value, str) else ""
     if not text:
         raise UsageError(f"{flag(name)} must be a text")
     return text
@@ -152,7 +151,7 @@ def parse_shards(value: object, name: str) -> dict[str, int]:
     if not isinstance(text, str):
         raise UsageError(f'{flag(name)} takes the names of shards, such as "b,c,d"')
     shards: dict[str, int] = {}
-    for part in filter(None, re.split(r"[,;\s\ufeff]+", re.sub(r"\s*=\s*", "=", text))):
+    for part in filter(None, re.split(r"[,;\s]+", re.sub(r"\s*=\s*", "=", text))):
         shard, equals, port = part.partition("=")
         if parse_shard(shard, name) in shards:
             raise UsageError(f"{flag(name)} names {shard} twice")
@@ -201,7 +200,7 @@ def check_by_database(value: object, name: str) -> str:
 def parse_members(text: str, what: str = "--cluster") -> dict[int, str]:
     """Read `1=HOST:8001,2=HOST:8002` into addresses by ascending id."""
     members: dict[int, str] = {}
-    for part in filter(None, re.split(r"[,;\s\ufeff]+", re.sub(r"\s*=\s*", "=", text))):
+    for part in filter(None, re.split(r"[,;\s]+", re.sub(r"\s*=\s*", "=", text))):
         number, equals, address = part.partition("=")
         if not equals:
             raise UsageError(f"{what}: {part!r} is not ID=HOST:PORT")

@@ -85,7 +85,7 @@ def is_loopback(addresses: Sequence[tuple[str, int]]) -> bool:
 
 
 def _split(text: str, what: str) -> tuple[str, str]:
-    host, colon, ports = text.strip("\ufeff").strip().rpartition(":")
+    host, colon, ports = text.strip().rpartition(":")
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
     elif ":" in host:

@@ -13,7 +13,7 @@ from typing import Final
 
 from balsadb.errors import UsageError
 from balsadb.util.password_strength import can_be_guessed, looks_wrapped
-from balsadb.util.text_file import plain, read_secret
+from balsadb.util.text_file import decode, read_secret
 
 PASSWORD_VARIABLE: Final = "BALSADB_PASSWORD"
 PASSWORD_BYTES_MAX: Final = 1024
@@ -49,16 +49,14 @@ def read_password_file(path: str, what: str = "--password-file") -> bytes:
 
 
 def read_passwords(
-    text: bytes, what: str, caution: Callable[[str], object] = lambda _: None
+    text: str, what: str, caution: Callable[[str], object] = lambda _: None
 ) -> tuple[bytes, ...]:
     """Return the passwords in `text`; `what` names its source in errors. Raises UsageError."""
-    passwords = lines_of(plain(text))
+    passwords = lines_of(text.encode())
     if not passwords[0]:
         raise UsageError(f"{what} is empty; a password has at least one character")
     if max(map(len, passwords)) > PASSWORD_BYTES_MAX:
         raise UsageError(f"{what}: a password has at most {PASSWORD_BYTES_MAX} bytes")
-    if any(b"\0" in password for password in passwords):
-        raise UsageError(f"{what}: a password is one line of text, in UTF-8")
     if len(passwords) > PASSWORDS_MAX and looks_wrapped(passwords):
         raise UsageError(f"{what} has {len(passwords)} lines, which look like one wrapped secret; {_UNWRAP}")
     if len(passwords) > PASSWORDS_MAX:
@@ -90,9 +88,9 @@ def count_passwords(passwords: tuple[bytes, ...]) -> int:
     return len(passwords) - is_one
 
 
-def read_password(text: bytes, what: str) -> bytes:
-    """Return the password in `text` with which a client logs in. Raises UsageError."""
-    return read_passwords(text, what)[0]
+def read_password(value: bytes, what: str) -> bytes:
+    """Return the password in a variable's value with which a client logs in. Raises UsageError."""
+    return read_passwords(decode(value, what), what)[0]
 
 
 def lines_of(text: bytes) -> tuple[bytes, ...]:

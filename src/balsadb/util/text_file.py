@@ -1,12 +1,10 @@
-"""Reads files that users write: settings, passwords, secrets, certificates and keys.
+"""Reads files that users write: settings, passwords and secrets.
 
-Editors and shells, especially on Windows, may add a byte order mark (BOM) or save as UTF-16. That must not
-change a password, so text is normalized to UTF-8. All secret files also share one check of their permissions.
+They are in UTF-8, with or without a byte order mark. All secret files share one check of their permissions.
 """
 
 from __future__ import annotations
 
-import codecs
 import contextlib
 import os
 import stat
@@ -16,34 +14,24 @@ from typing import Final
 from balsadb.errors import UsageError
 
 TEXT_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Maximum file size. A larger file is probably the wrong one: a system's CA bundle has only 250 KB."""
-
-MARK: Final = codecs.BOM_UTF8
-"""The UTF-8 byte order mark, which Windows editors and shells prepend."""
-_OTHER_BOMS: Final = (
-    # UTF-32 LE must be tried before UTF-16 LE, because its BOM starts with the BOM of UTF-16 LE.
-    (codecs.BOM_UTF32_LE, "utf-32-le"),
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
+"""Maximum file size. A larger file is probably the wrong one."""
 
 
-def read_text(path: str, what: str) -> bytes:
-    """Return a file's text, in UTF-8 and without a byte-order mark.
+def read_text(path: str, what: str) -> str:
+    """Return a file's text.
 
     `what` names the setting in the message of the UsageError for an unreadable file.
     """
     with reading(path, what), open(path, "rb", buffering=0) as file:
-        return plain(_read(file.fileno(), path, what))
+        return _read(file.fileno(), path, what)
 
 
-_PIPES: Final[dict[tuple[str, int], bytes]] = {}
+_PIPES: Final[dict[tuple[str, int], str]] = {}
 """The secrets that came from pipes, by path and inode. A pipe can be read only once."""
 
 
-def read_secret(path: str, what: str, caution: Callable[[str], object] = lambda _: None) -> bytes:
-    """Check a secret file's permissions, and return its undecoded bytes. Raises UsageError.
+def read_secret(path: str, what: str, caution: Callable[[str], object] = lambda _: None) -> str:
+    """Check a secret file's permissions, and return its text. Raises UsageError.
 
     `caution` is called with a warning if the file is group-readable; see `check_private`.
     """
@@ -55,19 +43,18 @@ def read_secret(path: str, what: str, caution: Callable[[str], object] = lambda 
             # Check the permissions of the open file, not of the path, which may name another file by now.
             if warning := check_private(path, what, os.fstat(file.fileno()).st_mode):
                 caution(warning)
-            data = _read(file.fileno(), path, what)
+            text = _read(file.fileno(), path, what)
     if stat.S_ISFIFO(found.st_mode):
-        _PIPES[path, found.st_ino] = data
-    return data
+        _PIPES[path, found.st_ino] = text
+    return text
 
 
-def plain(data: bytes) -> bytes:
-    """Convert `data` to UTF-8 without a BOM. Data that has no BOM is returned unchanged."""
-    for mark, encoding in _OTHER_BOMS:
-        if data.startswith(mark):
-            with contextlib.suppress(UnicodeError):  # binary data may start with a BOM by chance
-                return data[len(mark) :].decode(encoding).encode()
-    return data.removeprefix(MARK)
+def decode(data: bytes, source: str) -> str:
+    """Return the text of a file or variable. Raises UsageError, which names `source` and quotes nothing."""
+    with contextlib.suppress(UnicodeDecodeError):
+        if "\0" not in (text := data.decode("utf-8-sig")):  # UTF-16 without a mark would pass
+            return text
+    raise UsageError(f"{source} is not text in UTF-8; save it as UTF-8")
 
 
 def check_private(path: str, what: str, mode: int | None = None) -> str | None:
@@ -104,29 +91,6 @@ def _stamp(path: str) -> tuple[int, int, int] | None:
 
 
 @contextlib.contextmanager
-def plain_file(path: str, what: str) -> Iterator[str]:
-    """Yield the path of a file with the same text and no BOM, for a library that takes only paths.
-
-    That file can be opened repeatedly, even if `path` is a pipe.
-    """
-    with reading(path, what), open(path, "rb", buffering=0) as file:
-        data = _read(file.fileno(), path, what)
-    text = plain(data)
-    if text == data and os.path.isfile(path):
-        yield path
-        return
-    from tempfile import mkstemp  # imported late: the import is slow and rarely needed
-
-    handle, name = mkstemp()  # only the owner can read the temporary file
-    try:
-        with open(handle, "wb") as copy:
-            copy.write(text)
-        yield name
-    finally:
-        os.unlink(name)
-
-
-@contextlib.contextmanager
 def reading(path: str, what: str) -> Iterator[None]:
     """Turn a failure to read a file into a UsageError."""
     try:
@@ -135,11 +99,11 @@ def reading(path: str, what: str) -> Iterator[None]:
         raise UsageError(f"{what} {path}: {error.strerror or error}") from None
 
 
-def _read(file: int, path: str, what: str) -> bytes:
+def _read(file: int, path: str, what: str) -> str:
     pieces, size = [], 0
     while piece := os.read(file, 65_536):
         pieces.append(piece)
         size += len(piece)
         if size > TEXT_BYTES_MAX:
             raise UsageError(f"{what} {path} has more than {TEXT_BYTES_MAX >> 20} MiB; is it the right file?")
-    return b"".join(pieces)
+    return decode(b"".join(pieces), f"{what} {path}")

@@ -7,13 +7,13 @@ callers check the other end's identity: clients by the name of the server, serve
 
 from __future__ import annotations
 
+import os
 import socket
 import ssl
 from collections.abc import Mapping
 from typing import Any, Final, NoReturn
 
 from balsadb.errors import UsageError
-from balsadb.util.text_file import plain_file
 
 HANDSHAKE_SECONDS_MAX: Final = 5.0
 """A TLS handshake that takes longer is given up."""
@@ -114,10 +114,11 @@ def trust(context: ssl.SSLContext, ca: str, what: str) -> None:
         if ca == SYSTEM:
             context.load_default_certs()
         else:
-            with plain_file(ca, what) as file:
-                context.load_verify_locations(file)
+            context.load_verify_locations(ca)
     except ssl.SSLError:
-        raise UsageError(f"{what} {ca}: there is no certificate in it that can be read (PEM)") from None
+        raise UsageError(
+            f"{what} {ca}: there is no certificate in it that can be read (PEM in UTF-8)"
+        ) from None
     except OSError as error:
         raise UsageError(f"{what} {ca}: {error.strerror or error}") from None
 
@@ -130,14 +131,15 @@ def show(context: ssl.SSLContext, cert: str, key: str, what: str, key_what: str)
         raise UsageError(f"{key_what} {key}: the key is encrypted; give it without a passphrase")
 
     try:
-        with plain_file(cert, what) as cert_file, plain_file(key, key_what) as key_file:
-            context.load_cert_chain(cert_file, key_file, passphrase)
+        context.load_cert_chain(cert, key, passphrase)
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
             raise UsageError(f"{key_what} {key} is not the key of the certificate {cert}") from None
-        raise UsageError(f"{what} {cert} with {key_what} {key}: can't be read as PEM") from None
+        raise UsageError(f"{what} {cert} with {key_what} {key}: can't be read as PEM in UTF-8") from None
     except OSError as error:
-        raise UsageError(f"{what} {cert} with {key_what} {key}: {error.strerror or error}") from None
+        has_cert = os.access(cert, os.R_OK) and not os.path.isdir(cert)  # OpenSSL does not name the file
+        failed = f"{key_what} {key}" if has_cert else f"{what} {cert}"
+        raise UsageError(f"{failed}: {error.strerror or error}") from None
 
 
 def trusting_itself(cert: str, what: str) -> ssl.SSLContext:

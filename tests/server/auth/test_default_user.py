@@ -43,6 +43,7 @@ def test_both_lines_are_valid_and_a_useless_file_changes_nothing(file, capsys):
         (b"new\n", True),
         (b"new\r\n", True),
         (b"old\nnew", True),
+        (b"\xef\xbb\xbfnew\r\n", True),
         (b"new ", False),
         (b"\n", False),
         (b"a\nb\nnew", False),

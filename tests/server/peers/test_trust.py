@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-
 import msgspec
 import pytest
 
@@ -191,22 +189,10 @@ def test_a_file_as_windows_saves_it_holds_the_same_secret(tmp_path):
         return PeerTrust(secrets=Secrets(str(file)))
 
     text = f"{A}\r\n"
-    nodes = [knowing(text.encode(encoding)) for encoding in ("utf-8", "utf-8-sig", "utf-16")]
+    nodes = [knowing(text.encode(encoding)) for encoding in ("utf-8", "utf-8-sig")]
     for dialler in nodes:
         for listener in nodes:
             assert isinstance(meet(dialler, Listener(listener)), Welcome)
-
-
-def test_nodes_of_before_that_take_a_mark_for_a_part_of_the_secret_believe_and_are_believed(
-    knowing, monkeypatch
-):
-    marked, before = knowing(f"\ufeff{A}"), knowing(A)
-    monkeypatch.setattr(before.secrets, "_secrets", SimpleNamespace(now=(f"\ufeff{A}".encode(),)))
-    assert isinstance(meet(before, Listener(marked)), Welcome)
-    monkeypatch.setattr(
-        "balsadb.server.peers.trust._spellings", lambda secret: (secret,)
-    )  # as `before` compares
-    assert isinstance(meet(marked, Listener(before)), Welcome)
 
 
 @pytest.mark.parametrize(

@@ -93,12 +93,18 @@ def test_a_file_with_something_else_in_it_is_named(copies, file):
         of_peers(copies, "peer-2", 2)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_files_may_be_as_windows_saves_them(copies, encoding):
+def test_files_may_be_as_windows_saves_them(copies):
     for name in ("peer-2.pem", "peer-2.key", "peer-ca.pem"):
         text = (copies / name).read_text().replace("\n", "\r\n")
-        (copies / name).write_bytes(text.encode(encoding))
+        (copies / name).write_bytes(text.encode("utf-8-sig"))
     assert of_peers(copies, "peer-2", 2).expires_s > time.time()
+
+
+@pytest.mark.parametrize("name", ["peer-2.pem", "peer-2.key", "peer-ca.pem"])
+def test_a_file_in_utf_16_is_named_with_the_encoding_that_it_needs(copies, name):
+    (copies / name).write_text((copies / name).read_text(), "utf-16")
+    with pytest.raises(UsageError, match=f"{name}.*UTF-8"):
+        of_peers(copies, "peer-2", 2)
 
 
 def test_an_encrypted_key_does_not_make_a_server_wait_for_a_terminal(copies):

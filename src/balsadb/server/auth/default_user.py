@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import os
+from codecs import BOM_UTF8
 from collections.abc import Callable, Sequence
 
 from balsadb.server.config import ServeConfig
@@ -22,7 +23,7 @@ from balsadb.util.password_file import (
     read_passwords,
     read_passwords_file,
 )
-from balsadb.util.text_file import plain
+from balsadb.util.text_file import decode
 
 
 class Passwords:
@@ -39,7 +40,7 @@ class Passwords:
         if (file := config.password_file) is not None:
             return cls(lambda: read_passwords_file(file, caution=event_log.caution), [file])
         if config.has_password:
-            text = os.fsencode(os.environ[PASSWORD_VARIABLE])
+            text = decode(os.fsencode(os.environ[PASSWORD_VARIABLE]), PASSWORD_VARIABLE)
             return cls(lambda: read_passwords(text, PASSWORD_VARIABLE, event_log.caution))
         return None
 
@@ -54,7 +55,7 @@ class Passwords:
         The unparsed content of a password file counts too, which is what a program gets from a Kubernetes
         Secret.
         """
-        lines = lines_of(plain(given)) if b"\n" in given else (given,)
+        lines = lines_of(given.removeprefix(BOM_UTF8)) if b"\n" in given else (given,)
         if len(lines) > PASSWORDS_MAX:
             return False
         digests = [_digest(password) for password in self.valid]

@@ -19,14 +19,7 @@ _WORD = re.compile(r""""([^"]*)"|'([^']*)'|(\S+)""")
 
 def read_config_file(path: str | Path) -> dict[str, object]:
     """Read a TOML file into settings by name. An unknown key raises UsageError."""
-    data = read_text(str(path), "--config")
-    try:
-        text = data.decode().replace("\r\n", "\n").replace("\r", "\n")
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise UsageError(f"--config {path}: line {line} is not in UTF-8; save the file as UTF-8") from None
-    if "\0" in text:
-        raise UsageError(f"--config {path} is no text, or in UTF-16 without a BOM; save it as UTF-8")
+    text = read_text(str(path), "--config").replace("\r\n", "\n").replace("\r", "\n")
     try:
         table = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:

@@ -22,7 +22,6 @@ import secrets
 import ssl
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
-from itertools import chain
 from typing import Any, Final
 
 import msgspec
@@ -34,7 +33,7 @@ from balsadb.server.tls.certificates import Certificates, names_in, names_node, 
 from balsadb.server.tls.dialling import dial
 from balsadb.server.tls.reloading import Reloaded
 from balsadb.util import tls
-from balsadb.util.text_file import MARK, plain, read_secret
+from balsadb.util.text_file import read_secret
 from balsadb.util.tls import HANDSHAKE_SECONDS_MAX, SHUTDOWN_SECONDS_MAX
 from balsadb.util.validity import Certificate
 from balsadb.wire.handshake import (
@@ -107,8 +106,8 @@ class ImplicitSecrets:
 
 def _read_secrets(path: str) -> tuple[bytes, ...]:
     what = "--peer-secret-file"
-    data = read_secret(path, what, event_log.caution)
-    found = tuple(line.strip() for line in plain(data).splitlines() if line.strip())
+    data = read_secret(path, what, event_log.caution).encode()
+    found = tuple(line.strip() for line in data.splitlines() if line.strip())
     if not found or len(found) > SECRETS_MAX:
         raise UsageError(
             f"{what} {path} must hold 1 to {SECRETS_MAX} secrets, one a line; it has {len(found)}"
@@ -118,15 +117,7 @@ def _read_secrets(path: str) -> tuple[bytes, ...]:
             f"{what} {path}: a secret has fewer than {SECRET_BYTES_MIN} characters; "
             "make one with: openssl rand -hex 32"
         )
-    # If the file starts with a byte-order mark, keep it in the first secret: earlier releases treat the mark
-    # as part of the secret, and accept only that form.
-    return (MARK + found[0], *found[1:]) if data.startswith(MARK) else found
-
-
-def _spellings(secret: bytes) -> tuple[bytes, bytes]:
-    """Return a secret without and with a byte-order mark; a peer may use either form."""
-    bare = secret.removeprefix(MARK)
-    return bare, MARK + bare
+    return found
 
 
 class PeerTrust:
@@ -295,7 +286,7 @@ class Reception:
 
     def _examine(self, hello: Hello, proof: Proof, nonce: bytes) -> Welcome | Refused:
         assert self._trust.secrets is not None
-        for secret in chain.from_iterable(map(_spellings, self._trust.secrets.believed)):
+        for secret in self._trust.secrets.believed:
             right = caller_proof(secret, hello, nonce)
             if equal(proof.proof, right) or equal(proof.second, right):
                 answer = self._answer(hello)

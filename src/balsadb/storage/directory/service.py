@@ -17,7 +17,7 @@ import msgspec
 from balsadb.errors import UsageError
 from balsadb.storage.directory.datadir import SHARDS, check_name, check_ours
 from balsadb.storage.io.files import Files, Lock
-from balsadb.util.text_file import read_text
+from balsadb.util.text_file import reading
 
 
 class Offsets(msgspec.Struct, frozen=True):
@@ -51,8 +51,10 @@ def read_offsets(directory: str) -> dict[str, Offsets]:
     path = f"{directory}/{SHARDS}/PORTS"
     if not os.path.exists(path):
         return {}
+    with reading(path, "the file"), open(path, "rb") as file:
+        data = file.read()
     try:
-        return msgspec.json.decode(read_text(path, "the file"), type=dict[str, Offsets])
+        return msgspec.json.decode(data, type=dict[str, Offsets])
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise UsageError(f"{path} is damaged ({error}); delete it, and the ports are found again") from None
 
