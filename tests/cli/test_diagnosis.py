@@ -238,13 +238,6 @@ def test_long_reads_that_have_failed():
     ]
 
 
-def test_checksums_in_pure_python():
-    finding = only(
-        diagnose([well(1), well(2, slow_checksums=1), well(3, slow_checksums=0)]), Severity.WARNING
-    )
-    assert finding.problem.startswith("checksums run in pure Python on node 2:")
-
-
 @pytest.mark.parametrize(("state", "words"), [("low", "1.0 GiB are left for data"), ("full", "disk is full")])
 def test_a_disk_near_its_reserve(state, words):
     cluster = [well(1, disk_state=state, disk_spare_bytes=GIB), well(2), well(3)]

@@ -53,7 +53,7 @@ def encode_entry(term: Term, index: Index, time_ms: Millis, kind: EntryKind, pay
     if len(payload) > PAYLOAD_BYTES_MAX:
         raise ValueError(f"payload of {len(payload)} bytes exceeds {PAYLOAD_BYTES_MAX}")
     body = _BODY.pack(RECORD_ENTRY, term, index, time_ms, kind)
-    checksum = crc32c.extend(crc32c.value(body), payload)
+    checksum = crc32c.value(payload, crc32c.value(body))
     frame = _FRAME.pack(len(body) + len(payload), checksum)
     return Entry(term, index, time_ms, kind, b"".join((frame, body, payload)))
 

@@ -64,7 +64,6 @@ from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.telemetry.incidents import Incidents
 from balsadb.server.tls.certificates import Certificates
 from balsadb.storage.state.transfer import INCOMING, Outgoing
-from balsadb.util import crc32c
 from balsadb.util.address import parse_address
 from balsadb.version import __version__
 
@@ -529,8 +528,6 @@ def _tell_start(node: Node, cluster_id: bytes) -> None:
         last_index=log.last_index,
         snapshot_index=node.replica.snapshot_index,
     )
-    if crc32c.IS_SLOW:
-        event_log.caution("checksums run in pure Python, so a large write stalls this node; install fastcrc")
 
 
 async def _run_schedule(schedule: BackupSchedule, introspection: Introspection, config: ServeConfig) -> None:

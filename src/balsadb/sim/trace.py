@@ -49,7 +49,7 @@ class Event(NamedTuple):
 def extend_hash(trace_hash: int, now_us: int, what: str) -> int:
     """Add an event to the hash of a trace, which must be the same in every run of a seed."""
     assert " object at 0x" not in what, f"an address differs between runs: {what}"
-    extended: int = crc32c.extend(trace_hash, f"{now_us} {what}".encode())
+    extended: int = crc32c.value(f"{now_us} {what}".encode(), trace_hash)
     return extended
 
 

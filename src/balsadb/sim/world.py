@@ -332,7 +332,7 @@ class World:
     def _deliver(self, message: PeerMessage) -> None:
         now = self.scheduler.now_us
         what = f"{now} {message.source}->{message.target} {type(message).__name__} {message.term}"
-        self._hash = crc32c.extend(self._hash, what.encode())
+        self._hash = crc32c.value(what.encode(), self._hash)
         self._events.append((now, message))
         self.members.delivered(message)
         self.servers[message.target].receive(message)

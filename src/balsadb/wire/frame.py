@@ -85,7 +85,7 @@ _transfer_decoder: Final[msgspec.msgpack.Decoder[Transfer]] = msgspec.msgpack.De
 
 def _encode_frame(group: int, frame_type: int, body: bytes) -> bytes:
     head = _GROUP_TYPE.pack(group, frame_type)
-    checksum = crc32c.extend(crc32c.value(head), body)
+    checksum = crc32c.value(body, crc32c.value(head))
     return b"".join((_LENGTH_CHECKSUM.pack(len(head) + len(body), checksum), head, body))
 
 
@@ -233,7 +233,7 @@ class FrameDecoder:
                 raise ProtocolError("a peer goes on before its greeting was accepted")
 
     def _read_frame(self, head: bytes, body: bytes, checksum: int) -> _Frame:
-        if crc32c.extend(crc32c.value(head), body) != checksum:
+        if crc32c.value(body, crc32c.value(head)) != checksum:
             raise ProtocolError("a peer frame fails its checksum")
         group, frame_type = _GROUP_TYPE.unpack(head)
         if group != self._group:

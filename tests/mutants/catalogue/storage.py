@@ -86,7 +86,7 @@ STORAGE = (
         400,
         (
             "storage.wal.records:Codec.sound",
-            "return bool(crc32c.extend(start, body) == checksum)",
+            "return bool(crc32c.value(body, start) == checksum)",
             "return True",
         ),
         (

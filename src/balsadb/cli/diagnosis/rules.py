@@ -36,7 +36,6 @@ RULES: Final[Sequence[Callable[[Cluster], Iterator[Finding]]]] = (
     resources.memory,
     resources.memory_budget,
     resources.long_reads,
-    upkeep.slow_checksums,
     resources.turns,
     consensus.lags,
     consensus.elections,

@@ -77,14 +77,3 @@ def slow_code(cluster: Cluster) -> Iterator[Finding]:
             "In a clone, with the server's environment active: BALSADB_NATIVE=1 pip install . "
             "(needs gcc); then restart the node.",
         )
-
-
-def slow_checksums(cluster: Cluster) -> Iterator[Finding]:
-    """Find nodes without a native CRC."""
-    if slow := [node for node, facts in cluster.each() if facts.get("slow_checksums")]:
-        yield Finding(
-            Severity.WARNING,
-            f"checksums run in pure Python on {spell_nodes(slow)}: a large write can outlast the election "
-            "timeout",
-            "With the server's environment active: pip install fastcrc; then restart the node.",
-        )

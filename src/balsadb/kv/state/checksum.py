@@ -18,7 +18,7 @@ from balsadb.kv.store.pages import Collection
 from balsadb.kv.types.streams import outline
 from balsadb.util import crc32c
 
-_EXTEND: Final = crc32c.extend
+_CRC: Final = crc32c.value
 
 
 def _outline(value: object) -> object:
@@ -37,7 +37,7 @@ def extend(checksum: int, effects: list[object], buffer: bytearray) -> int:
     `buffer` is scratch space. Reusing it saves growing a new one for every entry.
     """
     _ENCODE(effects, buffer)
-    extended: int = _EXTEND(checksum, bytes(buffer))
+    extended: int = _CRC(bytes(buffer), checksum)
     return extended
 
 

@@ -29,7 +29,6 @@ from balsadb.server.telemetry.counters import Stages
 from balsadb.server.telemetry.latency import SYNC
 from balsadb.server.telemetry.leadership import Leadership
 from balsadb.shards.parting import are_parting
-from balsadb.util import crc32c
 from balsadb.version import __version__, is_compiled
 
 if TYPE_CHECKING:
@@ -142,7 +141,7 @@ class Introspection:
         return {
             "version": __version__,
             "compiled": _COMPILED,
-            "slow_checksums": int(crc32c.IS_SLOW),
+            "slow_checksums": 0,
             "feature_level": parts.replica.view.features.level,
             "supported_level": NEWEST,
             "time_ms": parts.clock.wall_ms(),

@@ -269,7 +269,7 @@ class _Writer:
 
     def _block(self, pairs: list[Pair]) -> None:
         body = _ENCODER.encode(pairs)
-        self._put(_BLOCK.pack(len(body), crc32c.extend(self._seed, body)), body)
+        self._put(_BLOCK.pack(len(body), crc32c.value(body, self._seed)), body)
         self._blocks += 1
         if self._after_block is not None:
             self._after_block()
@@ -341,7 +341,7 @@ class BackupReader:
             if length > bytes_max:
                 raise self._damage(start, f"a block of {length} bytes is announced")
             body = self._take(length, "a block")
-            if crc32c.extend(self._seed, body) != checksum:
+            if crc32c.value(body, self._seed) != checksum:
                 raise self._damage(start, "a block fails its checksum")
             try:
                 pairs = _DECODER.decode(body)

@@ -60,7 +60,7 @@ class SearchDirectory:
                 while header := file.read(_HEADER.size):
                     size, expected = _HEADER.unpack(header)
                     record = file.read(min(size, _RECORD_BYTES_MAX))
-                    checksum = crc32c.extend(checksum, record)
+                    checksum = crc32c.value(record, checksum)
                     if not record or (len(record), checksum) != (size, expected):
                         return []
                     records.append(record)
@@ -98,7 +98,7 @@ class SearchDirectory:
                 os.mkdir(self._path, 0o700)
             with open(f"{self._path}/{_TEMPORARY}", "wb") as file:
                 for record in records:
-                    checksum = crc32c.extend(checksum, record)
+                    checksum = crc32c.value(record, checksum)
                     file.write(_HEADER.pack(len(record), checksum) + record)
             os.replace(file.name, f"{self._path}/{name}")
         self._remove(_TEMPORARY)

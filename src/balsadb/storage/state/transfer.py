@@ -217,7 +217,7 @@ def _describe(directory: str, name: str, *, sync: bool = False) -> StateFile:
     checksum = length = 0
     with open(f"{directory}/{name}", "rb") as source:
         while piece := source.read(READ_BYTES):
-            checksum = crc32c.extend(checksum, piece)
+            checksum = crc32c.value(piece, checksum)
             length += len(piece)
         if sync:
             os.fsync(source.fileno())

@@ -182,7 +182,7 @@ class Codec:
         if len(body) != _BATCH.size or body[0] != RECORD_BATCH:
             return None
         length, checksum = FRAME.unpack_from(data, at)
-        if length != _BATCH.size or crc32c.extend(self._seed, body) != checksum:
+        if length != _BATCH.size or crc32c.value(body, self._seed) != checksum:
             return None
         _, number, size, records, zero_sectors = _BATCH.unpack(body)
         return BatchHeader(number, size, records, zero_sectors)
@@ -190,10 +190,10 @@ class Codec:
     def sound(self, body: bytes, checksum: int) -> bool:
         """Tell whether a record's body (kind and content, not empty) has this checksum."""
         start = 0 if body[0] == RECORD_ENTRY else self._seed
-        return bool(crc32c.extend(start, body) == checksum)
+        return bool(crc32c.value(body, start) == checksum)
 
     def _record(self, body: bytes) -> bytes:
-        return FRAME.pack(len(body), crc32c.extend(self._seed, body)) + body
+        return FRAME.pack(len(body), crc32c.value(body, self._seed)) + body
 
 
 def decode_hard_state(body: bytes) -> HardState | None:
