@@ -9,7 +9,7 @@ from redis import Redis
 
 from balsadb.kv.protocol.features import ROBUST, TYPES
 from balsadb.kv.protocol.reply import Pairs
-from balsadb.kv.rdb.checksum import _TABLE, checksum
+from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.rdb.payload import seal, unseal
 from balsadb.util.doubles import shortest
 from kv.conftest import Fed
@@ -185,13 +185,16 @@ def test_options(fed):
     assert fed.read("EXISTS k") == 0
 
 
-@pytest.mark.parametrize("size", [0, 1, 8, 1_783, 1_784, 1_785, 1_793, 1_794, 1_800, 5_000, 100_001])
-def test_the_checksum_of_long_data_is_that_of_the_table(size):
+@pytest.mark.parametrize("size", [0, 1, 8, 63, 64, 65, 1_793, 5_000, 131_073])
+def test_the_checksum_of_long_data_is_that_of_the_polynomial(size):
     data = random.Random(size).randbytes(size)
     expected = 0
     for byte in data:
-        expected = _TABLE[(expected ^ byte) & 0xFF] ^ expected >> 8
+        expected ^= byte
+        for _ in range(8):
+            expected = expected >> 1 ^ (0x95AC9329AC4BC9B5 if expected & 1 else 0)
     assert checksum(data) == expected
+    assert checksum(memoryview(data)[size // 3 :], checksum(data[: size // 3])) == expected
     assert checksum(b"123456789") == 0xE9C6D914C4B8D9CA
 
 
