@@ -116,7 +116,7 @@ def main() -> int:
     parser.add_argument("--steps", type=int, default=SCRIPT_STEPS, help="the budget (default that of a node)")
     parser.add_argument("--redis", action="store_true", help="also time cjson on Redis")
     options = parser.parse_args()
-    tune_garbage_collector(fully=False)
+    tune_garbage_collector()
     rows = []
     for name, body in LOOPS.items() if "loops" in options.only else ():
         source = f"local n = 1 while true do {body} end".encode()

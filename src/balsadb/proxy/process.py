@@ -7,6 +7,8 @@ import contextlib
 import os
 import signal
 
+import uvloop
+
 from balsadb.proxy.config import ProxyConfig
 from balsadb.proxy.server import SPARE_FILES, Proxy
 from balsadb.server.runtime import descriptors
@@ -44,11 +46,4 @@ async def _serve(config: ProxyConfig) -> None:
 def run(config: ProxyConfig) -> None:
     """Run a proxy until SIGTERM or SIGINT. Raises UsageError."""
     descriptors.raise_limit(config.max_clients + SPARE_FILES)
-    try:
-        import uvloop
-
-        runner = asyncio.Runner(loop_factory=uvloop.new_event_loop)
-    except ImportError:  # uvloop is not available on every platform
-        runner = asyncio.Runner()
-    with runner:
-        runner.run(_serve(config))
+    asyncio.run(_serve(config), loop_factory=uvloop.new_event_loop)

@@ -47,12 +47,7 @@ from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.disk_guard import DiskGuard
 from balsadb.server.runtime.driver import Driver
-from balsadb.server.runtime.memory import (
-    freeze_long_work,
-    leaves_garbage,
-    owns_process,
-    tune_garbage_collector,
-)
+from balsadb.server.runtime.memory import freeze_long_work, owns_process, tune_garbage_collector
 from balsadb.server.runtime.process_memory import ProcessMemory
 from balsadb.server.runtime.ticker import TICK_SECONDS
 from balsadb.server.sharding import Sharding
@@ -109,7 +104,6 @@ class Node:
     async def _start(self, stack: contextlib.AsyncExitStack) -> None:
         config = self.config
         event_log.begin(config.id, config.log_format)
-        loop = asyncio.get_running_loop()
         self._started_ms = self._clock.monotonic_ms()
         protection.check(config)
         clients_max = reserve_descriptors(config)
@@ -146,7 +140,7 @@ class Node:
             entering.ask_in(stack, self.replica, found, config, self._calls.introduce, ports)
         _tell_start(self, data.directory.meta.cluster_id)
         if owns_process.is_set():
-            tune_garbage_collector(fully=leaves_garbage(loop))
+            tune_garbage_collector()
 
     def _make_driver(self, stack: contextlib.AsyncExitStack) -> None:
         """Create the checkpoint writer and the driver, which runs the replica and writes its log."""
@@ -166,7 +160,7 @@ class Node:
         self._driver.attach(self._checkpoints)
         self._driver.on_incidents = self.incidents.take
         self._driver.state.has_long_records = lambda: self._checkpoints.store.has_long_records
-        if not leaves_garbage(loop):
+        if owns_process.is_set():
             self._driver.ticker.on_long_work = freeze_long_work
 
     def _guard_disk(self, stack: contextlib.AsyncExitStack, receiver: SnapshotReceiver) -> None:

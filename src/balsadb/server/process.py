@@ -129,12 +129,7 @@ def run(config: ServeConfig) -> None:
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # or a vector search would take the event loop's core
     if config.http_listen is not None:
         import aiohttp.web  # noqa: F401  # takes 0.3 s, which a running node would spend without heartbeats
-    try:
-        import uvloop
+    import uvloop  # which Windows lacks
 
-        runner = asyncio.Runner(loop_factory=uvloop.new_event_loop)
-    except ImportError:  # uvloop is not available on every platform
-        runner = asyncio.Runner()
     owns_process.set()
-    with runner:
-        runner.run(_serve(config, Watchdog(config.watchdog_ms / 1000)))
+    asyncio.run(_serve(config, Watchdog(config.watchdog_ms / 1000)), loop_factory=uvloop.new_event_loop)

@@ -260,7 +260,7 @@ def test_no_checkpoint_waits_until_what_was_flushed_has_left_memory(tmp_path, mo
     monkeypatch.setattr(read_cache, "SLICE_KEYS", 2)
     monkeypatch.setattr(lazy_free, "WHOLE_KEYS", 2)
     spared: list[int] = []
-    monkeypatch.setattr(checkpoints_module, "leaves_garbage", lambda loop: False)
+    monkeypatch.setattr(checkpoints_module, "owns_process", SimpleNamespace(is_set=lambda: True))
     monkeypatch.setattr(checkpoints_module, "freeze_live_objects", lambda: spared.append(1))
 
     async def act(made):

@@ -10,12 +10,14 @@ import asyncio
 import secrets
 import signal
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from itertools import islice
 from random import Random
 from typing import TYPE_CHECKING, Any
+
+import uvloop
 
 from balsadb.cli.bench.load import OPERATIONS, Commands, ReplyCounter, Tally
 from balsadb.cli.bench.loops import CONNECT_SECONDS, Load, check_login
@@ -186,23 +188,12 @@ def bench(contact: Contact, options: BenchOptions, as_json: bool) -> int:
     prefix = f"{PREFIX}{secrets.token_hex(4)}:".encode()
     commands = Commands(prefix, options.keys, options.value_bytes, random)
     run = _Run(options, found, as_json, commands, _greeting(contact, database))
-    whole = _in_a_loop(run.go)
+    whole = asyncio.run(run.go(), loop_factory=uvloop.new_event_loop)
     if run.failure is not None:
         raise explain(run.failure, contact) if isinstance(run.failure, ClientError) else run.failure
     if not whole:
         return INTERRUPTED
     return FAILED if any(tally.errors for load in run.loads for tally in load.tallies) else 0
-
-
-def _in_a_loop(work: Callable[[], Any]) -> bool:
-    try:
-        import uvloop
-
-        runner = asyncio.Runner(loop_factory=uvloop.new_event_loop)
-    except ImportError:  # uvloop is not available on this platform
-        runner = asyncio.Runner()
-    with runner:
-        return bool(runner.run(work()))
 
 
 def _greeting(contact: Contact, database: int) -> list[bytes]:

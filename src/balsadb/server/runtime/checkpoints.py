@@ -20,7 +20,7 @@ from balsadb.kv.store.checkpoint import Batch, Checkpoint
 from balsadb.replica.replica import Replica
 from balsadb.server.runtime.disk import Log
 from balsadb.server.runtime.failure import stop_process
-from balsadb.server.runtime.memory import freeze_live_objects, leaves_garbage
+from balsadb.server.runtime.memory import freeze_live_objects, owns_process
 from balsadb.server.telemetry.counters import Histogram
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.state.rocksdb import STALL_SECONDS, StateStore
@@ -113,7 +113,7 @@ class CheckpointWriter:
         This schedules freeing the old records. It also calls `gc.freeze`: otherwise the garbage collector
         would traverse the new dicts as young objects once they hold a million records, which takes a second.
         """
-        if not leaves_garbage(self._loop):
+        if owns_process.is_set():
             freeze_live_objects()
         self._go_on()
 

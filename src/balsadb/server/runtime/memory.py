@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import ctypes
 import gc
 import os
@@ -26,13 +25,8 @@ OLDER_COLLECTIONS_AFTER: Final = 100
 Middle-generation collections are kept rare because they traverse a few large objects, such as the dict of all
 recently changed keys.
 """
-FULL_COLLECTIONS_AFTER: Final = 100
-"""Middle-generation collections per full one (default 10).
-
-A full collection traverses all clients and records: 10,000 clients pause the node for 60 ms, and four million
-records for two seconds.
-"""
 NEVER: Final = 2**31 - 1
+"""The threshold of full collections. With four million records, one would pause the node for two seconds."""
 BASE_BYTES: Final = 256 * 1024 * 1024
 """The least memory that a node needs besides its cache and a script: for itself, buffers and checkpoints."""
 _UNLIMITED: Final = 1 << 62
@@ -116,22 +110,14 @@ def _malloc_trim() -> Callable[[int], int] | None:
     return getattr(ctypes.CDLL(None), "malloc_trim", None)
 
 
-def leaves_garbage(loop: asyncio.AbstractEventLoop) -> bool:
-    """Tell whether this process creates reference cycles, and so needs full garbage collections.
-
-    asyncio's own loop leaves them behind when a connection closes. uvloop does not.
-    """
-    return not owns_process.is_set() or not type(loop).__module__.startswith("uvloop")
-
-
-def tune_garbage_collector(*, fully: bool) -> None:
+def tune_garbage_collector() -> None:
     """Tune the garbage collector for a server that has finished starting.
 
-    `fully` enables occasional full collections.
+    It needs no full collections: unlike asyncio's own loop, uvloop leaves no reference cycles behind.
     """
     gc.collect()
     freeze_live_objects()
-    gc.set_threshold(COLLECTION_AFTER, OLDER_COLLECTIONS_AFTER, FULL_COLLECTIONS_AFTER if fully else NEVER)
+    gc.set_threshold(COLLECTION_AFTER, OLDER_COLLECTIONS_AFTER, NEVER)
 
 
 def freeze_long_work() -> None:
