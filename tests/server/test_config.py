@@ -131,7 +131,7 @@ def test_ipv6_addresses_are_bracketed():
         ({"peer_tls_ca": "a"}, "--peer-tls-ca is of no use without --peer-tls-cert"),
         ({"peer_secret_file": ""}, "--peer-secret-file must be a text"),
         ({"listen": "\r\n"}, "--listen must be a text"),
-        ({"insecure": "yes"}, "--insecure must be true or false"),
+        ({"insecure": "perhaps"}, "--insecure: 'perhaps' is neither true nor false"),
         ({"cache_bytes": "1MiB"}, "--cache-bytes must be at least 16MiB"),
         ({"snapshot_log_bytes": "lots"}, "--snapshot-log-bytes: 'lots' is not a size"),
         ({"max_clients": 0}, "--max-clients: 0 is not a number from 1 to 1,000,000"),

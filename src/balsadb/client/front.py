@@ -13,7 +13,7 @@ from typing import Any, Self, TypedDict, TypeVar, cast
 from balsadb.client.config.credentials import make_credentials
 from balsadb.client.config.log import warn
 from balsadb.client.config.resolution import only_servers, read_options, resolve
-from balsadb.client.config.servers import SERVERS_VARIABLE, Said, read_flag, read_servers
+from balsadb.client.config.servers import SERVERS_VARIABLE, Said, read_servers
 from balsadb.client.config.tls import TlsSetting, client_contexts
 from balsadb.client.core.call import ClerkOptions
 from balsadb.client.core.cluster.cluster_map import ClusterMap
@@ -23,6 +23,7 @@ from balsadb.client.protocol.operations import Operation
 from balsadb.client.protocol.revisions import Revisions
 from balsadb.errors import UsageError
 from balsadb.util.address import format_addresses
+from balsadb.util.values import read_flag
 
 Text = TypeVar("Text", bytes, str, default=bytes)
 

@@ -11,10 +11,11 @@ from django.core.cache.backends.redis import RedisCacheClient
 
 from balsadb.django.entries import drop_everywhere
 from balsadb.django.local import LocalCache
-from balsadb.django.options import choose_pool, read_size
+from balsadb.django.options import choose_pool
 from balsadb.django.requests import request_began_at
 from balsadb.django.session_keys import SessionKey
 from balsadb.redis import ConnectionPool, Redis
+from balsadb.util.values import read_size
 
 UNLIMITED: Final = 2**31
 """The default `max_connections`. That of redis-py would limit how many threads a process can have."""
@@ -25,7 +26,7 @@ class CacheClient(RedisCacheClient):
 
     def __init__(self, servers: list[str], local_cache: object = None, **options: Any) -> None:
         super().__init__(servers, **options)
-        self._local_bytes = read_size(local_cache)
+        self._local_bytes = read_size(local_cache or 0, "local_cache")
         self._pool_class: Any = choose_pool(self._pool_class)
         if issubclass(self._pool_class, ConnectionPool):
             self._pool_options.setdefault("max_connections", UNLIMITED)

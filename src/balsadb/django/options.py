@@ -17,7 +17,6 @@ from balsadb.util.address import format_address
 
 _BETWEEN_URLS: Final = re.compile(r"[,;]\s*(?=\w+://)")
 _HOSTS: Final = re.compile(r"(^[^/]*//(?:.*@)?)[^/]*")
-_SIZE: Final = re.compile(r"([0-9]{1,15})\s*(?:([kmg])i?b)?")
 _POOLS: Final = {redis.ConnectionPool: ConnectionPool, redis.BlockingConnectionPool: BlockingConnectionPool}
 
 
@@ -41,11 +40,3 @@ def choose_pool(named: Any) -> Any:
     if not (isinstance(ours, type) and issubclass(ours, tuple(_POOLS.values()))):
         raise UsageError(f"pool_class: {named!r} has no failover; derive it from a pool of balsadb.redis")
     return ours
-
-
-def read_size(value: object) -> int:
-    """Return the bytes of the option `local_cache`; 0 if it is off. Raises UsageError."""
-    found = _SIZE.fullmatch(str(value or 0).strip().lower())
-    if found is None:
-        raise UsageError(f"local_cache: {value!r} is not a size; write 16mb, 1gb or a number of bytes")
-    return int(found[1]) << {None: 0, "k": 10, "m": 20, "g": 30}[found[2]]

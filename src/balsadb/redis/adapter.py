@@ -16,7 +16,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, ClassVar, Final
 
-from balsadb.client.config.servers import read_flag
 from balsadb.client.core.call import Address
 from balsadb.client.failover.state import ConnectionState
 from balsadb.redis.carrier import Carrier
@@ -24,6 +23,7 @@ from balsadb.redis.failover import LISTENING, TIMEOUT, Conversation
 from balsadb.redis.parsers import adapted, decode_strings, decoder
 from balsadb.redis.settings import locate
 from balsadb.redis.sockets import Setup, choose_options
+from balsadb.util.values import read_flag
 
 Base: Any = object  # typed as Any, because `FailOver` uses attributes of redis-py's connection classes
 

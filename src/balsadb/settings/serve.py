@@ -24,7 +24,6 @@ from balsadb.settings.values import (
     parse_shards,
     parse_size,
     parse_truth,
-    parse_yes,
 )
 from balsadb.util.address import format_address, parse_address
 
@@ -241,7 +240,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """On this port, INFO and HELLO say that the node is a Sentinel."""
     cluster_enabled: Annotated[
         bool,
-        Setting("yes|no", "Tell clients that this is a Redis Cluster?  [default: yes]", parse_yes),
+        Setting("yes|no", "Tell clients that this is a Redis Cluster?  [default: yes]", parse_truth),
     ] = True
     unix_socket: Annotated[str | None, Setting("PATH", "A Unix socket where clients connect too.")] = None
     """It has no TLS."""

@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from balsadb.errors import UsageError
 from balsadb.kv.protocol.shard_map import HOME, SHARDS_MAX, is_shard_name
 from balsadb.util.address import format_address, is_ip_address, parse_address
+from balsadb.util.values import read_flag, read_size
 
 NODE_ID_MAX = 65_535
 """Upper bound of `--id`. Operators choose node ids by hand, so a larger one is most likely a typo."""
@@ -41,15 +42,7 @@ def parse_text(value: object, name: str) -> str:
 
 def parse_truth(value: object, name: str) -> bool:
     """Parse true or false."""
-    truth = {"true": True, "false": False}.get(str(value).strip().lower())
-    if truth is None:
-        raise UsageError(f"{flag(name)} must be true or false")
-    return truth
-
-
-def parse_yes(value: object, name: str) -> bool:
-    """Parse Redis' yes and no, or TOML's true and false."""
-    return parse_choice(value, name, ("yes", "no", "true", "false")) in ("yes", "true")
+    return read_flag(value, flag(name))
 
 
 def parse_mode(value: object, name: str) -> int:
@@ -91,11 +84,8 @@ def parse_number(value: object, name: str, low: int, high: int) -> int:
 
 
 def parse_size(value: object, name: str) -> int:
-    """Parse a size such as `64MiB`, or `64M` as systemd writes it, into bytes."""
-    match = re.fullmatch(r"([0-9]{1,15})\s*(|B|[KMG](?:iB)?)", str(value).strip(), re.IGNORECASE)
-    if isinstance(value, bool) or match is None:
-        raise UsageError(f"{flag(name)}: {value!r} is not a size; write 64MiB, 1GiB or a number of bytes")
-    return int(match[1]) << {"": 0, "b": 0, "k": 10, "m": 20, "g": 30}[match[2][:1].lower()]
+    """Parse a size such as `64MiB` into bytes."""
+    return read_size(value, flag(name))
 
 
 def parse_duration_ms(value: object, name: str) -> int:

@@ -87,7 +87,7 @@ def test_another_file_is_left_alone(path):
         ({**CERTIFIED, "unix_socket_mode": "666"}, "without a certificate"),
         ({"sentinel_listen": "127.0.0.2:7001"}, "a port of its own"),
         ({"sentinel_listen": "0.0.0.0:26379"}, "--sentinel-listen 0.0.0.0:26379 is open to other machines"),
-        ({"cluster_enabled": "never"}, "none of yes, no"),
+        ({"cluster_enabled": "never"}, "neither true nor false"),
     ],
 )
 def test_bad_settings_are_refused(settings, words):

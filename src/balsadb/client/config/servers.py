@@ -160,14 +160,6 @@ def read_database(text: str, what: str) -> int:
     return int(text)
 
 
-def read_flag(value: object, what: str) -> bool:
-    """Return a setting that is on or off, and is text if it comes from a URL. Raises UsageError."""
-    text = str(value).lower()
-    if text not in ("true", "yes", "on", "1", "false", "no", "off", "0", "none"):
-        raise UsageError(f"{what}: {value!r} is neither true nor false")
-    return text in ("true", "yes", "on", "1")
-
-
 def is_lasting(error: OSError) -> bool:
     """Tell whether a connection error is likely to persist: wrong port or host name, or a TLS mismatch."""
     return (
