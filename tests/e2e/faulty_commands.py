@@ -19,7 +19,7 @@ from importlib import import_module
 
 from balsadb.cli.backup import all_or_nothing
 from balsadb.cli.main import main
-from balsadb.storage.backup import bucket, bucket_client
+from balsadb.storage.backup import bucket
 from balsadb.storage.io import stalls
 
 PART_BYTES = 200_000
@@ -81,11 +81,13 @@ def serve() -> None:
         import_module(name)
     for number in (signal.SIGTERM, signal.SIGHUP):  # whatever started the tests may ignore them
         signal.signal(number, signal.SIG_DFL)
-    bucket.PART_BYTES_MIN, bucket_client.FIRST_PAUSE_SECONDS = PART_BYTES, 0.001
+    bucket.PART_BYTES_MIN = PART_BYTES
     all_or_nothing.STALL_SECONDS_MIN, stalls.LOOK_SECONDS = 0, 0.05
     with suppress(ImportError):
         import botocore.session
+        from botocore.retries.standard import ExponentialBackoff
 
+        ExponentialBackoff.delay_amount = lambda *_: 0.001
         botocore.session.create_loader = functools.cache(botocore.session.create_loader)
         bucket.Bucket("s3://backups")  # loads the description of the calls, and makes none
     gc.disable()  # in a fork it would copy every page

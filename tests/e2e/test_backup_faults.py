@@ -46,7 +46,7 @@ SIGNALS = ("SIGTERM", "SIGKILL")
 FAULTS = {
     "node": ("503", "cut", "hang", "lie", "short", *SIGNALS),
     "disk": ("EIO", "ENOSPC", "hang", "lie", "SIGHUP", *SIGNALS),
-    "bucket": ("503 once", "403 once", "cut once", "503", "403", "cut", "hang", "lie", "short", *SIGNALS),
+    "bucket": ("503 once", "cut once", "503", "403", "cut", "hang", "lie", "short", *SIGNALS),
 }
 """A fault of the bucket lasts from its step on, unless it comes once."""
 PARTS = {

@@ -12,7 +12,6 @@ from state_kit import RECORDS, make_state
 
 import fake_bucket
 from balsadb.errors import StorageError
-from balsadb.storage.backup import bucket_client
 from balsadb.storage.backup.bucket import Bucket
 from balsadb.storage.backup.file import verify_backup
 from balsadb.storage.backup.listing import find_saved
@@ -28,8 +27,8 @@ OLD = f"20200101T000000Z-{CLUSTER}-1.balsa"
 def bucket(monkeypatch):
     for name in [name for name in os.environ if name.startswith("AWS_")]:
         monkeypatch.delenv(name)
-    monkeypatch.setattr(bucket_client, "FIRST_PAUSE_SECONDS", 0)
     with fake_bucket.serving() as bucket:
+        monkeypatch.setattr("botocore.retries.standard.ExponentialBackoff.delay_amount", lambda *_: 0)
         for name, value in bucket.variables.items():
             monkeypatch.setenv(name, value)
         yield bucket
@@ -77,7 +76,7 @@ def test_a_backup_counts_although_the_old_ones_can_not_be_removed(bucket, state,
     assert verify_backup(made.path).length == made.length
 
 
-@pytest.mark.parametrize(("fault", "said"), [("503", "SlowDown"), ("403", "status 403"), ("cut", "bytes")])
+@pytest.mark.parametrize(("fault", "said"), [("503", "SlowDown"), ("cut", "bytes")])
 def test_a_download_is_retried_and_its_failure_is_no_damage(bucket, state, fault, said):
     made = save(state, PLACE, CLUSTER, 1)
     faults = [fault, fault]
@@ -86,6 +85,14 @@ def test_a_download_is_retried_and_its_failure_is_no_damage(bucket, state, fault
     bucket.fault = lambda call, key: fault
     with pytest.raises(StorageError, match=said):
         verify_backup(made.path)
+
+
+@pytest.mark.parametrize(("fault", "calls"), [("403", 1), ("503", 3)])
+def test_only_a_passing_failure_is_retried_and_as_often_as_the_variable_says(bucket, fault, calls):
+    bucket.fault = lambda call, key: fault
+    with pytest.raises(StorageError, match=rf"operation: as the test wants it \(status {fault}\)$"):
+        Bucket(PLACE).open("any")
+    assert bucket.calls == ["GetObject"] * calls
 
 
 def test_a_download_goes_on_where_it_broke_but_not_in_another_object(bucket):

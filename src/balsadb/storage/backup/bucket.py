@@ -11,11 +11,10 @@ import re
 from collections.abc import Callable
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from typing import Any, BinaryIO, Final, cast
 
 from balsadb.errors import UsageError
-from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX, BucketClient, BucketError, Incomplete
+from balsadb.storage.backup.bucket_client import ANSWER_SECONDS_MAX, BucketClient, BucketError, calling
 from balsadb.storage.backup.bucket_streams import Download, Upload
 
 SCHEME: Final = "s3://"
@@ -62,7 +61,7 @@ class Bucket:
         names: list[str] = []
         token = None
         while True:
-            page = self._client.call(self.url, partial(self._page, token))
+            page = self._page(token)
             names += [item["Key"].removeprefix(self._prefix) for item in page.get("Contents", ())]
             if not page.get("IsTruncated"):
                 return names
@@ -70,13 +69,14 @@ class Bucket:
 
     def _page(self, token: str | None) -> Any:
         after = {"ContinuationToken": token} if token else {}
-        page = self._client.s3.list_objects_v2(
-            Bucket=self._bucket, Prefix=self._prefix, Delimiter="/", **after
-        )
+        with calling(self.url):
+            page = self._client.s3.list_objects_v2(
+                Bucket=self._bucket, Prefix=self._prefix, Delimiter="/", **after
+            )
         listed = len(page.get("Contents", ())) + len(page.get("CommonPrefixes", ()))
         no_next = page.get("IsTruncated") and page.get("NextContinuationToken") in (None, "", token)
         if no_next or listed < page.get("KeyCount", 0):
-            raise Incomplete("the list of objects is incomplete")
+            raise BucketError(f"{self.url}: the list of objects is incomplete")
         return page
 
     def has(self, name: str) -> bool:
@@ -101,8 +101,8 @@ class Bucket:
     def remove(self, name: str, *, hasty: bool = False) -> None:
         """Remove an object if it exists. With `hasty`, use a short timeout and do not retry."""
         s3 = self._client.hasty if hasty else self._client.s3
-        delete = partial(s3.delete_object, Bucket=self._bucket, Key=self._prefix + name)
-        self._client.call(self.url, delete, retry=not hasty)
+        with calling(self.url):
+            s3.delete_object(Bucket=self._bucket, Key=self._prefix + name)
 
     def abort_uploads(self, suffix: str, is_dead: Callable[[str], bool], idle_seconds: float) -> None:
         """Abort abandoned multipart uploads whose names end in `suffix`.
@@ -116,7 +116,7 @@ class Bucket:
             parts = s3.get_paginator("list_parts").paginate(**where).search("Parts[]")
             return began < since and all(part["LastModified"] < since for part in parts if part)
 
-        def attempt() -> None:
+        with calling(self.url):
             found = s3.list_multipart_uploads(Bucket=self._bucket, Prefix=self._prefix)
             for upload in found.get("Uploads", ()):
                 name = upload["Key"].removeprefix(self._prefix)
@@ -124,5 +124,3 @@ class Bucket:
                 ours = name.endswith(suffix) and "/" not in name
                 if ours and (is_dead(name) or is_idle(where, upload["Initiated"])):
                     s3.abort_multipart_upload(**where)
-
-        self._client.call(self.url, attempt, retry=False)

@@ -6,9 +6,12 @@ import base64
 import hashlib
 import io
 from contextlib import suppress
-from typing import Any
+from typing import Any, Final
 
-from balsadb.storage.backup.bucket_client import BucketClient, BucketError, Incomplete
+from balsadb.storage.backup.bucket_client import BucketClient, BucketError, calling
+
+READ_ATTEMPTS: Final = 3
+"""boto3 retries a request, but not the reading of its body."""
 
 
 class Download(io.RawIOBase):
@@ -21,13 +24,13 @@ class Download(io.RawIOBase):
         self._at = 0
         self._length = 0
         """The object's length, from the first response."""
-        client.call(self._url, self._request)
+        self._request()
 
     def readable(self) -> bool:
         return True
 
     def readinto(self, buffer: Any) -> int:
-        data = self._client.call(self._url, lambda: self._read(len(buffer)))
+        data = self._read(len(buffer))
         buffer[: len(data)] = data
         self._at += len(data)
         return len(data)
@@ -38,29 +41,33 @@ class Download(io.RawIOBase):
 
     def _request(self) -> None:
         rest = {"Range": f"bytes={self._at}-"} if self._at else {}
-        answer = self._client.s3.get_object(**self._where, **rest)
+        with calling(self._url):
+            answer = self._client.s3.get_object(**self._where, **rest)
+            # If the server ignored the Range header, skip the bytes that were already read.
+            known = 0 if "ContentRange" in answer else self._at
+            while known and (data := answer["Body"].read(min(known, 1 << 20))):
+                known -= len(data)
         self._body = answer["Body"]
         if not self._at:
             self._length = answer.get("ContentLength", 0)
             if "ETag" in answer:  # a resumed download must get the same version of the object
                 self._where["IfMatch"] = answer["ETag"]
-        # If the server ignored the Range header, skip the bytes that were already read.
-        known = 0 if "ContentRange" in answer else self._at
-        while known and (data := self._body.read(min(known, 1 << 20))):
-            known -= len(data)
 
-    def _read(self, length: int) -> bytes:
+    def _read(self, length: int, attempts: int = READ_ATTEMPTS) -> bytes:
         if 0 < self._length <= self._at:
             return b""
+        if self._body is None:
+            self._request()
         try:
-            if self._body is None:
-                self._request()
-            data: bytes = self._body.read(length)
+            with calling(self._url):
+                data: bytes = self._body.read(length)
             if not data and self._at < self._length:
-                raise Incomplete("the download broke off")
-        except BaseException:
+                raise BucketError(f"{self._url}: the download broke off")
+        except BucketError:
             self._hang_up()
-            raise
+            if attempts == 1:
+                raise
+            return self._read(length, attempts - 1)
         return data
 
     def _hang_up(self) -> None:
@@ -100,9 +107,8 @@ class Upload:
     def abort(self) -> None:
         """Abort the upload to free its parts, unless it has completed."""
         if "UploadId" in self._where:
-            abort = self._client.hasty.abort_multipart_upload
-            with suppress(BucketError):  # a later backup cleans up abandoned uploads anyway
-                self._client.call(self._url, lambda: abort(**self._where), retry=False)
+            with suppress(BucketError), calling(self._url):  # a later backup cleans up abandoned uploads
+                self._client.hasty.abort_multipart_upload(**self._where)
 
     def _send(self) -> None:
         if not self._parts:
@@ -115,10 +121,8 @@ class Upload:
         del self._waiting[: self._part_bytes]
 
     def _call(self, operation: str, needs: str = "", **arguments: object) -> Any:
-        def attempt() -> Any:
+        with calling(self._url):
             answer = getattr(self._client.s3, operation)(**self._where, **arguments)
-            if needs and needs not in answer:
-                raise Incomplete(f"an answer has no {needs}")
-            return answer
-
-        return self._client.call(self._url, attempt)
+        if needs and needs not in answer:
+            raise BucketError(f"{self._url}: an answer has no {needs}")
+        return answer
