@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from balsadb.errors import UsageError
 from balsadb.kv.protocol.shard_map import HOME, SHARDS_MAX, is_shard_name
 from balsadb.util.address import format_address, is_ip_address, parse_address
+from balsadb.util.values import read_flag, read_size
 
 NODE_ID_MAX = 65_535
 """Upper bound of `--id`. Operators choose node ids by hand, so a larger one is most likely a typo."""
@@ -32,9 +33,8 @@ def flag(name: str) -> str:
 
 def parse_text(value: object, name: str) -> str:
     """Parse a string that is not empty."""
-    # An environment variable that was set from a file written on Windows may include a line ending or a
-    # byte-order mark.
-    text = value.strip("\ufeff\r\n") if isinstance(value, str) else ""
+    # An environment variable that was set from a file written on Windows may include a line ending.
+    text = value.strip("\r\n") if isinstance(value, str) else ""
     if not text:
         raise UsageError(f"{flag(name)} must be a text")
     return text
@@ -42,15 +42,7 @@ def parse_text(value: object, name: str) -> str:
 
 def parse_truth(value: object, name: str) -> bool:
     """Parse true or false."""
-    truth = {"true": True, "false": False}.get(str(value).strip().lower())
-    if truth is None:
-        raise UsageError(f"{flag(name)} must be true or false")
-    return truth
-
-
-def parse_yes(value: object, name: str) -> bool:
-    """Parse Redis' yes and no, or TOML's true and false."""
-    return parse_choice(value, name, ("yes", "no", "true", "false")) in ("yes", "true")
+    return read_flag(value, flag(name))
 
 
 def parse_mode(value: object, name: str) -> int:
@@ -92,11 +84,8 @@ def parse_number(value: object, name: str, low: int, high: int) -> int:
 
 
 def parse_size(value: object, name: str) -> int:
-    """Parse a size such as `64MiB`, or `64M` as systemd writes it, into bytes."""
-    match = re.fullmatch(r"([0-9]{1,15})\s*(|B|[KMG](?:iB)?)", str(value).strip(), re.IGNORECASE)
-    if isinstance(value, bool) or match is None:
-        raise UsageError(f"{flag(name)}: {value!r} is not a size; write 64MiB, 1GiB or a number of bytes")
-    return int(match[1]) << {"": 0, "b": 0, "k": 10, "m": 20, "g": 30}[match[2][:1].lower()]
+    """Parse a size such as `64MiB` into bytes."""
+    return read_size(value, flag(name))
 
 
 def parse_duration_ms(value: object, name: str) -> int:
@@ -152,7 +141,7 @@ def parse_shards(value: object, name: str) -> dict[str, int]:
     if not isinstance(text, str):
         raise UsageError(f'{flag(name)} takes the names of shards, such as "b,c,d"')
     shards: dict[str, int] = {}
-    for part in filter(None, re.split(r"[,;\s\ufeff]+", re.sub(r"\s*=\s*", "=", text))):
+    for part in filter(None, re.split(r"[,;\s]+", re.sub(r"\s*=\s*", "=", text))):
         shard, equals, port = part.partition("=")
         if parse_shard(shard, name) in shards:
             raise UsageError(f"{flag(name)} names {shard} twice")
@@ -201,7 +190,7 @@ def check_by_database(value: object, name: str) -> str:
 def parse_members(text: str, what: str = "--cluster") -> dict[int, str]:
     """Read `1=HOST:8001,2=HOST:8002` into addresses by ascending id."""
     members: dict[int, str] = {}
-    for part in filter(None, re.split(r"[,;\s\ufeff]+", re.sub(r"\s*=\s*", "=", text))):
+    for part in filter(None, re.split(r"[,;\s]+", re.sub(r"\s*=\s*", "=", text))):
         number, equals, address = part.partition("=")
         if not equals:
             raise UsageError(f"{what}: {part!r} is not ID=HOST:PORT")
