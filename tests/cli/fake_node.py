@@ -35,7 +35,7 @@ class FakeNode(ScriptedServer):
 
     def answer(self, command: list[bytes]) -> bytes:
         if self.refusal and not any(command[: len(words)] == words for words in self.spared):
-            return self.refusal
+            return self.as_node(self.refusal)
         match command:
             case [b"RAFT", b"STATUS"]:
                 parts = [

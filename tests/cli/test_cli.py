@@ -268,7 +268,7 @@ def test_a_user_who_may_not_ask_how_the_servers_are_is_told_why_the_command_fail
     def answer(command):
         if command[0] == b"RAFT":
             return b"-NOPERM this user has no permissions to run the 'raft|status' command\r\n"
-        return b"-LOADING BalsaDB is replaying its log\r\n"
+        return server.as_node(b"-LOADING BalsaDB is replaying its log\r\n")
 
     monkeypatch.setattr(server, "answer", answer)
     status, _, err = run("get", "k", "--timeout", "5")

@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
+import re
+
 from balsadb.kv.protocol.limits import SESSION_WINDOW
+
+_OF_A_NODE = re.compile(
+    rb"^-(?=CLUSTERDOWN|TRYAGAIN|LOADING|UNKNOWN|SESSIONEXPIRED|DONE|NOAUTH|WRONGPASS|ERR (the )?sequence)",
+    re.MULTILINE,
+)
 
 
 def bulk(word: bytes | None) -> bytes:
@@ -12,6 +19,16 @@ def bulk(word: bytes | None) -> bytes:
 def array(parts) -> bytes:
     parts = list(parts)
     return b"*%d\r\n%b" % (len(parts), b"".join(parts))
+
+
+def hello(members: bytes = b"*0\r\n") -> bytes:
+    """Return a reply to CLERK HELLO."""
+    return array([bulk(b"tag"), members, b":0\r\n"])
+
+
+def tagged(replies: bytes) -> bytes:
+    """Tag the errors that only a node gives, as it does after CLERK HELLO."""
+    return _OF_A_NODE.sub(b"-tag ", replies)
 
 
 class Session:

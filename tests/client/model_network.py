@@ -12,7 +12,7 @@ from __future__ import annotations
 import random
 from collections import deque
 
-from model_database import Conversation, Database
+from model_database import Conversation, Database, hello, tagged
 
 from balsadb.client.core.call import ClerkOptions, Close, Connect, Probe, Send
 from balsadb.client.core.router import Router
@@ -48,6 +48,8 @@ class Wire:
         self.parser = CommandParser()
         self.conversation = Conversation()
         self.asked: deque[Asked] = deque()
+        self.is_logged_out = False
+        """True from a NOAUTH on: a node then runs nothing more of this connection."""
 
 
 class World:
@@ -111,9 +113,12 @@ class World:
 
     def _ask(self, wire: Wire, data: bytes) -> None:
         for argv in wire.parser.feed(data):
-            if argv[0] == b"CLUSTER":
+            if wire.is_logged_out:
                 asked = Asked(None)
-                asked.reply = SLOTS
+                asked.reply = REFUSALS[-1]
+            elif argv[0] == b"CLERK":
+                asked = Asked(None)
+                asked.reply = hello(SLOTS)
             else:
                 what = wire.conversation.take(argv)
                 asked = Asked(None if isinstance(what, bytes) else what)
@@ -122,6 +127,7 @@ class World:
                 elif self.random.random() < 0.1 * self.trouble:
                     weights = [10, 10, 10, argv[0] == b"ONCE"]
                     (asked.reply,) = self.random.choices(REFUSALS, weights)  # and so it is never run
+                    wire.is_logged_out = asked.reply == REFUSALS[-1]
             wire.asked.append(asked)
 
     def _connect(self) -> None:
@@ -150,7 +156,7 @@ class World:
         if chance() < 0.15 * self.trouble:
             self._cut(number)  # done, but the client gets no reply
             return
-        data = b"".join(answers)
+        data = tagged(b"".join(answers))
         cut = self.random.randrange(len(data) + 1)
         self.core.received(number, data[:cut], self.now)
         self.core.received(number, data[cut:], self.now)

@@ -9,14 +9,16 @@ import struct
 import threading
 from collections.abc import Callable
 
-from model_database import Conversation, Database
+from model_database import Conversation, Database, hello, tagged
 
 from balsadb.resp.parser import CommandParser
 
 Act = Callable[["ScriptedServer", socket.socket], None]
 """What the server does with one connection. When it returns the connection is closed."""
 
-NO_HEARTBEATS = b"-ERR unknown command 'CLERK'\r\n-ERR unknown command 'HEARTBEAT'\r\n"
+NO_HEARTBEATS = b"-ERR this server sends no heartbeats\r\n"
+OF_THE_CLERK = b"CLERK", b"SESSION"
+"""The commands that a Clerk sends of its own accord."""
 _ONE_AT_A_TIME = threading.Lock()
 
 
@@ -49,6 +51,14 @@ class ScriptedServer:
         return self._of_thread.conversation
 
     @property
+    def _has_tag(self) -> bool:
+        return hasattr(self._of_thread, "has_tag")
+
+    def as_node(self, replies: bytes) -> bytes:
+        """Return replies as the connection of this thread gets them."""
+        return tagged(replies) if self._has_tag else replies
+
+    @property
     def server(self) -> str:
         return f"{self.address[0]}:{self.address[1]}"
 
@@ -76,8 +86,13 @@ class ScriptedServer:
         """Return the next commands; an empty list when the client has gone."""
         while data := connection.recv(65536):
             commands = parser.feed(data)
-            if commands == [[b"CLERK", b"HELLO"], [b"HEARTBEAT"]]:
-                connection.sendall(NO_HEARTBEATS)
+            if (
+                not self._has_tag
+                and commands
+                and commands[0] == [b"CLERK", b"HELLO"]
+                and commands[1:] in ([], [[b"HEARTBEAT"]])
+            ):
+                connection.sendall(self._hello() + NO_HEARTBEATS * len(commands[1:]))
             elif commands:
                 return commands
         return []
@@ -91,22 +106,27 @@ class ScriptedServer:
         """Run a command on a plain dict."""
         match command:
             case [b"CLUSTER", b"SLOTS"]:
-                if self.leader is None:
-                    return b"*0\r\n"
-                host, port = self.leader
-                return b"*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$%d\r\n%b\r\n:%d\r\n" % (
-                    len(host),
-                    host.encode(),
-                    port,
-                )
+                return self._members()
+            case [b"CLERK", b"HELLO"]:
+                return self._hello()
         what = self.conversation.take(command)
         with _ONE_AT_A_TIME:
-            return what if isinstance(what, bytes) else self.database.run(*what)
+            return what if isinstance(what, bytes) else self.as_node(self.database.run(*what))
+
+    def _hello(self) -> bytes:
+        self._of_thread.has_tag = True
+        return hello(self._members())
+
+    def _members(self) -> bytes:
+        if self.leader is None:
+            return b"*0\r\n"
+        host, port = self.leader
+        return b"*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$%d\r\n%b\r\n:%d\r\n" % (len(host), host.encode(), port)
 
     def note(self, commands: list[list[bytes]]) -> None:
         """Write down the data commands."""
         for command in commands:
-            if command[0] not in (b"CLUSTER", b"SESSION"):
+            if command[0] not in OF_THE_CLERK:
                 self.commands.append(command[4:] if command[0] == b"ONCE" else command)
 
     def __enter__(self) -> ScriptedServer:
@@ -136,7 +156,7 @@ def serve(server: ScriptedServer, connection: socket.socket) -> None:
 def close_at_once(server: ScriptedServer, connection: socket.socket) -> None:
     """Close right after the handshake."""
     if connection.recv(65536).endswith(b"HEARTBEAT\r\n"):
-        connection.sendall(NO_HEARTBEATS)
+        connection.sendall(hello() + NO_HEARTBEATS)
         connection.recv(1)
 
 
@@ -161,7 +181,9 @@ def say(text: bytes) -> Act:
     def act(server: ScriptedServer, connection: socket.socket) -> None:
         parser = CommandParser()
         while commands := server.read(connection, parser):
-            connection.sendall(b"".join(b"*0\r\n" if c[0] == b"CLUSTER" else text for c in commands))
+            connection.sendall(
+                b"".join(hello() if c[0] == b"CLERK" else server.as_node(text) for c in commands)
+            )
 
     return act
 
@@ -172,7 +194,7 @@ def close_after_doing(server: ScriptedServer, connection: socket.socket) -> None
     while commands := server.read(connection, parser):
         server.note(commands)
         answers = [server.answer(command) for command in commands]
-        if any(command[0] not in (b"CLUSTER", b"SESSION") for command in commands):
+        if any(command[0] not in OF_THE_CLERK for command in commands):
             return
         connection.sendall(b"".join(answers))
 
@@ -200,8 +222,9 @@ def refuse_data(text: bytes) -> Act:
         parser = CommandParser()
         while commands := server.read(connection, parser):
             server.note(commands)
-            other = (b"CLUSTER", b"SESSION")
-            connection.sendall(b"".join(server.answer(c) if c[0] in other else text for c in commands))
+            connection.sendall(
+                b"".join(server.answer(c) if c[0] in OF_THE_CLERK else server.as_node(text) for c in commands)
+            )
 
     return act
 

@@ -91,7 +91,7 @@ class Outage(ScriptedServer):
                 connection.sendall(reply)
 
     def reply(self, command):
-        if command[0] in (b"CLUSTER", b"SESSION"):
+        if command[0] in (b"CLERK", b"SESSION"):
             return self.answer(command)
         text = b" ".join(command).decode()
         return next((reply for script, reply in self.replies.items() if script in text), None)

@@ -1,4 +1,4 @@
-"""Clients of 0.5.0 and of today share locks, semaphores, elections, queues, barriers and rate limits."""
+"""Clients of the last release and of today share locks, semaphores, elections, queues, barriers and rate limits."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from balsadb import BlockingClerk, CommandError, LeaseLost
 from balsadb.testing import LocalCluster
-from compatibility.releases import serve_of, sources
+from compatibility.releases import LAST, serve_of, sources
 
 pytestmark = pytest.mark.slow
 PROGRAM = """
@@ -31,7 +31,7 @@ COMMANDS = (
     "eval time exists set del pexpire blpop lpop rpush hget hgetall hset hdel hincrby hkeys hlen "
     "hpexpire hpttl zadd zcard zrange zrem zremrangebyscore"
 )
-"""What the recipes of 0.5.0 run, and all that the user of these tests may."""
+"""What the recipes run, and all that the user of these tests may."""
 LEASES = {
     "lock": "clerk.lock('l', ttl=600)",
     "semaphore": "clerk.semaphore('l', 1, ttl=600)",
@@ -41,10 +41,10 @@ LEASES = {
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory):
-    return sources("0.5.0", tmp_path_factory.mktemp("release"))
+    return sources(LAST, tmp_path_factory.mktemp("release"))
 
 
-@pytest.fixture(scope="module", params=["today", pytest.param("0.5.0", marks=pytest.mark.extra)])
+@pytest.fixture(scope="module", params=["today", pytest.param(LAST, marks=pytest.mark.extra)])
 def admin(request, release):
     options = {} if request.param == "today" else {"command": serve_of(release)}
     with LocalCluster(1, **options) as cluster, BlockingClerk(cluster.servers, timeout=60) as admin:
@@ -64,7 +64,7 @@ def clerk(admin):
 
 @pytest.fixture(scope="module")
 def old(release, admin):
-    """Return a function that evaluates an expression in a program with the client of 0.5.0."""
+    """Return a function that evaluates an expression in a program with the client of the last release."""
     command = [sys.executable, "-P", "-c", PROGRAM, release, admin.url]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
 

@@ -8,7 +8,7 @@ from balsadb.proxy.client import ProxyClient
 from balsadb.proxy.clients import Clients
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.resp.parser import CommandParser
-from client.model_database import Conversation, Database, array, bulk
+from client.model_database import Conversation, Database, array, bulk, hello
 from proxy.wire import encoded
 
 STEP_SECONDS = 0.05
@@ -28,16 +28,14 @@ class Node(Database):
         self.is_slow = False
         """While this is set, the connections that get a command fall behind by `LAG_SECONDS`."""
         self.fails_after_pop = False
-        self.has_hello = False
-        """If set, the node identifies itself and tags its errors, so that clients follow its history."""
 
     def run(self, argv, block=None):
-        if self.has_hello and argv[:2] == [b"CLERK", b"HELLO"]:
-            return array([bulk(b"tag"), array([]), b":0\r\n"])
+        if argv[:2] == [b"CLERK", b"HELLO"]:
+            return hello()
         if argv[0] == b"ONCE":
             argv[3] = argv[3].rstrip(b"!")  # nothing blocks here anyway
         reply = super().run(argv, block)
-        return b"-tag " + reply[1:] if self.has_hello and reply.startswith(b"-") else reply
+        return b"-tag " + reply[1:] if reply.startswith(b"-") else reply
 
     def _once(self, id, sequence, ack, command, block):
         if self.refusal and command[0] not in (b"BLPOP", b"DEL"):

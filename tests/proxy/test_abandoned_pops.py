@@ -143,7 +143,6 @@ def test_a_pop_is_undone_after_the_proxys_own_timeout(seconds, is_down, leaves):
 @pytest.mark.parametrize("is_restored", [False, True])
 def test_the_push_outlasts_a_second_outage_but_not_a_restore(model, consumer, is_restored):
     node = model.node
-    node.has_hello = True
     once = node._once
     node._once = lambda *call: b"-TRYAGAIN no leader\r\n" if call[3][0] == b"LPUSH" else once(*call)
     node.fails_after_pop = True

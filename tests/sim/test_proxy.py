@@ -76,16 +76,12 @@ def test_the_flag_chooses_the_plan_and_a_report_repeats_it(monkeypatch):
 
 @pytest.mark.extra
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "ports", [{"flawless": True}, {"untagged_ports": (1,)}, {"old_ports": (1,)}], ids=str
-)
-def test_every_task_succeeds_at_a_node_of_each_release(ports):
+def test_every_task_succeeds_at_a_flawless_node():
     results = Counter()
-    wanted = {"update conflict", "transaction discarded", "pop timed out", "count done"}
+    wanted = {"update conflict", "transaction discarded", "pop timed out", "count done", "script done"}
     wanted |= {f"{task} done" for task in ("strings", "transaction", "update", "push", "pop", "add", "read")}
-    wanted |= {"script done"} if "flawless" in ports else set()
     for seed in range(20):
-        outcome, world = run_seed(seed, FaultPlan(nodes=1, **ALONE, **ports))
+        outcome, world = run_seed(seed, FaultPlan(nodes=1, **ALONE, flawless=True))
         assert outcome.kind is Kind.PASSED, outcome.problem
         results += world.clients[-1].book.results
         if wanted <= set(results):

@@ -11,6 +11,7 @@
     resends.py       the resend guard
     workers.py       what Celery and RQ need on full disks, and after a restore
     declarations.py  lets Celery declare a queue on full disks
+    as_node.py       what our own clients need of a node
     role.py          makes a node's replies those of a primary
     probe.py         asks whether the cluster serves, and whether it needs a password
     server.py        the listener, client sockets and memory limits

@@ -11,6 +11,7 @@ from balsadb.client.core.spread.whole import limit_sending
 from balsadb.client.failover.connection import FailoverConnection
 from balsadb.client.failover.routes import NEAR_COMMANDS
 from balsadb.client.failover.state import ConnectionState
+from balsadb.proxy.as_node import is_sent_again
 from balsadb.proxy.clients import Clients
 from balsadb.proxy.policy import ClientPolicy
 from balsadb.proxy.resends import is_dry_run
@@ -105,6 +106,8 @@ class ProxyClient:
         policy.now = now
         if policy.answered_at >= self._sent_at or not self.connection.replies.due:
             self._sent_at = now
+        if policy.is_as_node and self._parser.at_boundary and not data.strip(b"\n"):
+            self._interrupt()
         size = len(data)
         if self._input or size > _PIECE_BYTES or len(self.connection.queued) > NEAR_COMMANDS:
             for at in range(0, size, _PIECE_BYTES):
@@ -128,6 +131,12 @@ class ProxyClient:
         self.connection.enqueue(commands)
         if parser.error is not None or parser.hostile:
             self._drop_input()
+
+    def _interrupt(self) -> None:
+        """End the wait of the command in flight, as a node does at a blank line."""
+        alone = self.connection.replies.alone
+        if alone is not None:
+            self._own.core.end_wait(alone.call, inf)
 
     def _drop_input(self) -> None:
         self.policy.on(Event.LAST_COMMAND)
@@ -213,7 +222,7 @@ class ProxyClient:
             if policy.has_written:
                 connection.replies.ready += pop.reply(MAY_HAVE_RUN)
                 answer_as_not_run(connection)
-                self._output.write(b"".join(connection.take_ready()))
+                self._write_ready()
             self._dismiss(self._clock())
         self.refuse_queued()
 
@@ -261,6 +270,18 @@ class ProxyClient:
         if connection.has_ended or now >= connection.repeat_at:
             self.advance()  # another client may have ended it
 
+    def beat(self) -> None:
+        """Send a heartbeat to one of our own clients that waits. Call this every `BEAT_SECONDS`."""
+        as_node = self.policy.as_node
+        if as_node is None or not as_node.heartbeat or self.policy.is_held or self.is_disconnected:
+            return
+        connection = self.connection
+        if not connection.is_idle or connection.state.listens or not self._parser.at_boundary:
+            self._output.write(as_node.heartbeat)
+        if connection.replies.alone is not None and is_sent_again(connection.replies.alone.call):
+            self._interrupt()
+            self._own.wake()
+
     def _follow_restore(self, now: float) -> None:
         """Disconnect the client. A worker first finishes a series of commands, or it would lose its job."""
         policy = self.policy
@@ -299,7 +320,7 @@ class ProxyClient:
             self._drop_input()
         self._own.wake()
         if connection.replies.ready and not (policy.state.has_left and self.is_disconnected):
-            self._output.write(b"".join(connection.replies.take_ready()))
+            self._write_ready()
         if policy.has_written and connection.is_idle and not self._input:
             policy.has_written = False
         if policy.state is not _OPEN and self._is_done():
@@ -314,6 +335,13 @@ class ProxyClient:
             self._own.wake()
         elif had_input:
             self._output.progressed()
+
+    def _write_ready(self) -> None:
+        ready = self.connection.replies.take_ready()
+        as_node = self.policy.as_node
+        self._output.write(
+            b"".join(ready) if as_node is None else as_node.encode(ready, self.connection.state.may_monitor)
+        )
 
     def _take_input(self, now: float) -> None:
         """Parse and start as many waiting commands as there is room for, or answer them in a shutdown."""

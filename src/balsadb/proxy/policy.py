@@ -22,6 +22,7 @@ from balsadb.client.failover.replies import (
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState, Identity
 from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.errors import NotApplied, OutcomeUnknown, SessionExpired
+from balsadb.proxy.as_node import AsNode
 from balsadb.proxy.clients import Clients
 from balsadb.proxy.declarations import check_declaration
 from balsadb.proxy.resends import RESENT, SET_UP, Departure, NewConnection
@@ -69,6 +70,8 @@ class ClientPolicy(Policy):
         self.restores = clients.upstreams.cluster.replacements
         """The cluster's count of restores when it first answered the client."""
         self.departure: Departure | None = None
+        self.as_node: AsNode | None = None
+        """Set once the client has sent CLERK HELLO."""
         self._clients = clients
         self._settings = settings
         self._identity: Identity | None = None
@@ -161,6 +164,13 @@ class ClientPolicy(Policy):
         self.blocker.run(argv, command, shows)
         return True
 
+    def run_of_nodes(self, argv: list[bytes]) -> bytes:
+        """Answer one of our own clients."""
+        if self.as_node is None and argv == [b"CLERK", b"HELLO"]:
+            self.as_node = AsNode()
+            self.is_as_node = True
+        return b"" if self.as_node is None else self.as_node.run(argv)
+
     def note_state(self) -> None:
         """Find out which shared connection can stand for the client's."""
         self._identity = self._settings.identity() if self._may_share else None
@@ -185,7 +195,7 @@ class ClientPolicy(Policy):
         else:
             self.has_written = False
         if not self.state.has_left:
-            return True
+            return not (is_failure and self.is_as_node)  # no later command may overtake its retry (rule P9)
         return not (is_failure or (self.state is GONE and self.now > call.send_by))
 
     def _note_failure(self, call: Call) -> None:
@@ -212,10 +222,10 @@ class ClientPolicy(Policy):
         """Return what the client gets for a call."""
         call = finished.call
         if call.error is not None:
-            return check_declaration(self.pipeline, finished, replies, self.become_worker)
-        if replies and not call.command.is_transaction and call.command.name in TELL_ROLE:
+            replies = check_declaration(self.pipeline, finished, replies, self.become_worker)
+        elif replies and not call.command.is_transaction and call.command.name in TELL_ROLE:
             return [as_primary(call.command.name, call.reply)]
-        return replies
+        return replies if self.as_node is None else self.as_node.answer(call, replies)
 
 
 def _may_have_changed(call: Call) -> bool:

@@ -23,6 +23,7 @@ from balsadb.client.core.router import Router
 from balsadb.client.transport.aio_sockets import AsyncSockets
 from balsadb.errors import UsageError
 from balsadb.proxy import protection
+from balsadb.proxy.as_node import BEAT_SECONDS
 from balsadb.proxy.client import DRAIN_SECONDS, ProxyClient
 from balsadb.proxy.clients import Clients
 from balsadb.proxy.config import ProxyConfig
@@ -106,6 +107,7 @@ class Proxy:
             await protection.check(self.config, self.upstreams)
             stack.callback((await self._listen(stack)).close)
             stack.callback(self.loop.create_task(self._sweep()).cancel)
+            stack.callback(self.loop.create_task(self._beat()).cancel)
             self._stack = stack.pop_all()
         return self
 
@@ -165,6 +167,12 @@ class Proxy:
         now = self.loop.time()
         for connection in list(self.connections):
             connection.client.sweep(now)
+
+    async def _beat(self) -> None:
+        while True:
+            await asyncio.sleep(BEAT_SECONDS)
+            for connection in list(self.connections):
+                connection.client.beat()
 
     async def _sweep(self) -> None:
         trouble = ""

@@ -20,7 +20,7 @@ from balsadb.client.failover.replies import LARGE_REPLY_BYTES
 from balsadb.client.failover.state import ANONYMOUS, Identity
 from balsadb.client.protocol.encoding import NOTHING, Command, Kind
 from balsadb.client.protocol.handshake import Handshake
-from balsadb.errors import NotApplied
+from balsadb.errors import AuthenticationError
 from balsadb.kv.protocol.limits import SESSION_TTL_MS_MAX
 
 IDLE_SECONDS: Final = 30.0
@@ -212,7 +212,7 @@ class Upstreams:
         upstream = by_identity.get(identity)
         if upstream is None:
             upstream = by_identity[identity] = self._make(None)
-            upstream.core.set_handshake(Handshake(list(identity[0]), list(identity[1]), None, identity[2]))
+            upstream.core.set_handshake(Handshake(list(identity[0]), list(identity[1]), identity[2]))
             if identity[0]:
                 self._asks_as = identity
         return upstream
@@ -251,7 +251,8 @@ class Upstreams:
                     upstream.retire()
         asked = self._asked
         if asked is not None and asked.done:
-            self.trouble = str(asked.error) if isinstance(asked.error, NotApplied) else ""
+            is_served = asked.error is None or isinstance(asked.error, AuthenticationError)
+            self.trouble = "" if is_served else str(asked.error)
             self._asked = None
         if now >= self._asked_at + 2 * self._options.leader_interval:
             self._asked_at = now

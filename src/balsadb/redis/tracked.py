@@ -14,7 +14,7 @@ class TrackedConnection:
     """A connection with CLIENT TRACKING, outside its pool. It serves one thread at a time.
 
     Invalidations are read only during `ask`. Those of the writes that a read has seen may follow the read's
-    reply, in a pipeline or at a node of 0.6.0. They precede the reply to any command that is sent after that
+    reply, in a pipeline. They precede the reply to any command that is sent after that
     reply has arrived.
     """
 

@@ -110,10 +110,6 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Adds the workload of random commands from the command table, `workloads.any_command`."""
     clerks: bool = False
     """Adds the workload of applications that use a Clerk, `workloads.clerks`."""
-    old_ports: tuple[int, ...] = ()
-    """The nodes whose client port knows neither HEARTBEAT nor CLERK."""
-    untagged_ports: tuple[int, ...] = ()
-    """The nodes whose client port does not know CLERK."""
     proxy: bool = False
     """Adds the workload of a proxy and its clients, `workloads.proxy`."""
     proxy_only: bool = False
@@ -172,9 +168,7 @@ def draw(rng: random.Random, nodes: int | None = None, lease_clients: float = 0.
     raises = aside.choice((0.01, 0.1)) if aside.random() < 0.25 else 0.0
     drifts = aside.choice((0.005, 0.03)) if aside.random() < 0.15 else 0.0
     slow_commands = aside.choice((0.0005, 0.003, 0.02)) if aside.random() < 0.5 else 0.0
-    old_ports = tuple(aside.sample(range(1, 6), 3)) if aside.random() < 0.25 else ()
     gapless = aside.random() < 0.2
-    untagged_ports = tuple(aside.sample(range(1, 6), 3)) if aside.random() < 0.25 else ()
     proxy = aside.random() < 0.1
     proxy_cuts = aside.choice((0.0, 0.02, 0.1))
     proxy_pauses = aside.choice((0.0, 0.0, 10.0, 30.0))
@@ -213,8 +207,6 @@ def draw(rng: random.Random, nodes: int | None = None, lease_clients: float = 0.
         users=users,
         types=types,
         clerks=clerks,
-        old_ports=old_ports,
-        untagged_ports=untagged_ports,
         proxy=proxy,
         proxy_cuts=proxy_cuts,
         proxy_pauses=proxy_pauses,

@@ -39,7 +39,7 @@ from balsadb.sim.checkers.log import LogChecker
 from balsadb.sim.checkers.sleep import watch_waits
 from balsadb.sim.checkers.wakeups import check_nothing_is_left
 from balsadb.sim.checkers.witness import AppliedOrder
-from balsadb.sim.env.client_port import ClientPort, Release
+from balsadb.sim.env.client_port import ClientPort
 from balsadb.sim.env.connections import Connections, Host, SnapshotPort
 from balsadb.sim.env.disk import Disk, Interrupted
 from balsadb.sim.env.log_disk import SimulatedLogDisk
@@ -602,11 +602,7 @@ class Server:
         """Accept a Clerk's connection: return this server's loop and a protocol, or None if not serving."""
         if self.replica is None or self.replica.outside:
             return None
-        plan = self._world.plan
-        release = Release.HEARTBEAT if self.id in plan.untagged_ports else Release.CLERK
-        return self._loop, ClientPort(
-            self, self._loop, Release.PLAIN if self.id in plan.old_ports else release
-        )
+        return self._loop, ClientPort(self, self._loop)
 
     def _acknowledges(self, index: Index) -> None:
         """Check that this server has the snapshot that it acknowledges, since the sender relies on that."""

@@ -9,14 +9,13 @@ from balsadb.client.core.connection.states import TRANSITIONS, State
 from balsadb.client.core.context import Context
 from balsadb.client.protocol.error_classes import ErrorClass
 from balsadb.client.protocol.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_TAG, Handshake
-from balsadb.errors import InvariantError, OutcomeUnknown
+from balsadb.errors import CommandError, InvariantError, OutcomeUnknown
 from balsadb.kv.protocol.errors import CROSS_SLOT
 from balsadb.replica.requests.refusals import CUT_OFF, CUT_OFF_OPEN, HOME_REPLACED, NO_LEADER, removed_refusal
-from client.core.test_core import READ, SERVERS, WRITE, Highest, Play
+from client.core.test_core import READ, SERVERS, TAGGED, WRITE, Highest, Play
 
 ASKS = [ASK_FOR_TAG, ASK_FOR_HEARTBEATS]
 HELLO = b"*3\r\n$3\r\ntag\r\n*0\r\n:0\r\n$4\r\nbeat\r\n"
-UNKNOWN_COMMANDS = b"-ERR unknown command 'x'\r\n" * 2
 REDIRECT = b"ELSEWHERE database 1 is in shard cache@10 at b:1,[fd00::2]:2; connect there"
 CAUSES = {
     NO_LEADER.text: Cause.OTHER,
@@ -63,16 +62,29 @@ def test_a_closed_connection_stays_closed():
         connection.enter(State.OPEN)
 
 
-@pytest.mark.parametrize(("replies", "rest"), [(HELLO, [b"state"]), (UNKNOWN_COMMANDS, [b"older", b"state"])])
-def test_the_rest_of_a_handshake_depends_on_the_release(replies, rest):
-    handshake = Handshake([], [b"state"], [b"older"])
-    connection = connect(handshake)
-    assert connection.state is State.NEGOTIATING
-    events(connection, replies)
-    assert not connection.continue_handshake(handshake)
-    assert (connection.state, list(connection.greetings)) == (State.GREETING, rest)
-    events(connection, b"+OK\r\n" * len(rest))
-    assert connection.continue_handshake(handshake)
+@pytest.mark.parametrize("heartbeat_timeout", [0.6, None])
+@pytest.mark.parametrize("reply", [b"-ERR unknown command 'CLERK'\r\n", b"+OK\r\n"])
+def test_a_server_that_does_not_know_clerk_hello_gets_no_call(reply, heartbeat_timeout):
+    play = Play(SERVERS[:1], heartbeat_timeout=heartbeat_timeout)
+    play.greeting = None
+    call = play.sent(READ)
+    play.reply(reply)
+    assert play.actions() == ["close 0"]
+    assert type(call.error) is CommandError
+    assert "needs a BalsaDB node" in str(call.error)
+    assert "a:1" in str(call.error)
+
+
+def test_a_redis_at_one_address_is_passed_over():
+    play = Play()
+    play.greeting = b"-ERR unknown command 'CLERK'\r\n"
+    play.submit(READ)
+    play.actions()
+    play.connected()
+    assert play.actions() == ["close 0", "connect b"]
+    play.greeting = TAGGED
+    play.connected()
+    assert play.actions() == ["send 1 read"]
 
 
 def test_a_temporary_error_ends_a_handshake_without_failing_the_calls():

@@ -10,7 +10,7 @@ import pytest
 from balsadb.client.core.call import SPEAKS_TLS, ClerkOptions, Close, Connect, Probe, Send
 from balsadb.client.core.router import Router
 from balsadb.client.protocol.encoding import Kind, command
-from balsadb.client.protocol.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_MEMBERS, ASK_FOR_TAG
+from balsadb.client.protocol.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_TAG
 from balsadb.errors import AuthenticationError, CommandError, NoServer, NotApplied, OutcomeUnknown, UsageError
 
 SERVERS = [("a", 1), ("b", 2), ("c", 3)]
@@ -19,10 +19,10 @@ READ = command(Kind.READ, "GET", "k")
 NAMES = {
     WRITE.encoded(): "write",
     READ.encoded(): "read",
-    ASK_FOR_MEMBERS: "leader?",
     ASK_FOR_TAG: "tag?",
     ASK_FOR_HEARTBEATS: "heartbeats?",
 }
+TAGGED = b"*3\r\n$3\r\ntag\r\n*0\r\n:0\r\n"
 
 
 class Highest:
@@ -43,14 +43,27 @@ class Play:
         self.now = 100.0
         self.open = []
         """Numbers of the connections in the order of their making."""
+        self.greeting = TAGGED
+        """The reply to a handshake that only asks for the tag; None leaves it to the test."""
 
     def submit(self, data=WRITE, timeout=10.0):
         return self.core.submit(data, self.now + timeout)
 
+    def take_actions(self):
+        """Return the core's actions, but for the handshakes that get `greeting`."""
+        taken = []
+        for action in self.core.actions(self.now):
+            if self.greeting is not None and isinstance(action, Send) and action.data == ASK_FOR_TAG:
+                self.core.received(action.number, self.greeting, self.now)
+                taken += self.take_actions()
+            else:
+                taken.append(action)
+        return taken
+
     def actions(self):
         """Return what is to be done, as texts; a connection is called by its place in the order of making."""
         said = []
-        for action in self.core.actions(self.now):
+        for action in self.take_actions():
             match action:
                 case Connect(number, (host, _)):
                     self.open.append(number)
@@ -139,13 +152,13 @@ def test_calls_of_one_turn_go_out_in_one_write_and_are_answered_in_order():
 AFTER_ONE_ATTEMPT = [
     # event                                      write            read
     (lambda p: p.reply(b"+OK\r\n"), None, None),
-    (lambda p: p.reply(b"-CLUSTERDOWN no leader\r\n"), "again", "again"),
-    (lambda p: p.reply(b"-TRYAGAIN later\r\n"), "again", "again"),
-    (lambda p: p.reply(b"-LOADING starting\r\n"), "again", "again"),
-    (lambda p: p.reply(b"-ERR max number of clients reached\r\n"), "again", "again"),
-    (lambda p: p.reply(b"-UNKNOWN the deadline passed\r\n"), OutcomeUnknown, "again"),
+    (lambda p: p.reply(b"-tag CLUSTERDOWN no leader\r\n"), "again", "again"),
+    (lambda p: p.reply(b"-tag TRYAGAIN later\r\n"), "again", "again"),
+    (lambda p: p.reply(b"-tag LOADING starting\r\n"), "again", "again"),
+    (lambda p: p.reply(b"-tag ERR max number of clients reached\r\n"), "again", "again"),
+    (lambda p: p.reply(b"-tag UNKNOWN the deadline passed\r\n"), OutcomeUnknown, "again"),
     (lambda p: p.reply(b"-WRONGTYPE no\r\n"), CommandError, CommandError),
-    (lambda p: p.reply(b"-NOAUTH no\r\n"), AuthenticationError, AuthenticationError),
+    (lambda p: p.reply(b"-tag NOAUTH no\r\n"), AuthenticationError, AuthenticationError),
     (lambda p: p.reply(b"-UNKNOWNX is another word\r\n"), CommandError, CommandError),
     (lambda p: p.lost(), OutcomeUnknown, "again"),
     (lambda p: p.wait(3.0), OutcomeUnknown, "again"),
@@ -178,7 +191,7 @@ def test_what_may_be_repeated_after_one_attempt(row, kind):
 def test_a_write_with_an_open_outcome_is_unknown_whatever_other_attempts_said():
     play = Play()
     call = play.sent()
-    play.reply(b"-CLUSTERDOWN no leader\r\n")
+    play.reply(b"-tag CLUSTERDOWN no leader\r\n")
     play.actions()
     play.connected()
     play.actions()
@@ -192,7 +205,7 @@ def test_a_write_that_was_refused_by_all_is_certainly_not_applied():
     attempts = 0
     while not call.done:
         attempts += 1
-        play.reply(b"-TRYAGAIN later\r\n")
+        play.reply(b"-tag TRYAGAIN later\r\n")
         play.wait(0.1)
         if play.actions():
             play.connected()
@@ -204,7 +217,7 @@ def test_a_write_that_was_refused_by_all_is_certainly_not_applied():
 def test_a_write_whose_last_attempt_is_under_way_at_the_deadline_is_unknown():
     play = Play()
     call = play.sent(timeout=1.0)
-    play.reply(b"-TRYAGAIN later\r\n")
+    play.reply(b"-tag TRYAGAIN later\r\n")
     play.actions()
     play.connected()
     play.actions()
@@ -216,7 +229,7 @@ def test_a_write_whose_last_attempt_is_under_way_at_the_deadline_is_unknown():
 def test_a_deadline_that_comes_during_a_retry_does_not_hide_why_the_call_was_retried(data):
     play = Play()
     call = play.sent(data, timeout=1.0)
-    play.reply(b"-LOADING the log is being replayed\r\n")
+    play.reply(b"-tag LOADING the log is being replayed\r\n")
     play.actions()
     play.connected()
     play.actions()
@@ -229,7 +242,7 @@ def test_a_deadline_that_comes_during_a_retry_does_not_hide_why_the_call_was_ret
 def test_a_refused_write_whose_deadline_comes_in_a_pause_is_certainly_not_applied():
     play = Play(servers=SERVERS[:1], backoff_min=5.0, backoff_max=5.0)
     call = play.sent(timeout=1.0)
-    play.reply(b"-TRYAGAIN later\r\n")
+    play.reply(b"-tag TRYAGAIN later\r\n")
     play.wait(1.0)
     assert type(call.error) is NotApplied
     assert "TRYAGAIN later" in str(call.error)
@@ -294,7 +307,7 @@ def test_many_refusals_on_one_connection_count_as_one_failure():
     play.actions()
     play.connected()
     play.actions()
-    play.reply(b"-TRYAGAIN later\r\n" * 64)
+    play.reply(b"-tag TRYAGAIN later\r\n" * 64)
     assert play.actions() == ["close 0", "connect b"]
     play.connected()
     play.actions()
@@ -308,7 +321,7 @@ def test_calls_already_sent_keep_their_connection_while_new_ones_go_elsewhere():
     play.actions()
     play.connected()
     play.actions()
-    play.reply(b"-CLUSTERDOWN no leader\r\n")
+    play.reply(b"-tag CLUSTERDOWN no leader\r\n")
     assert play.actions() == ["connect b"]
     play.connected()
     assert play.actions() == ["send 1 write"]
@@ -325,7 +338,7 @@ def test_coming_back_to_a_server_uses_the_connection_that_is_still_open():
     play.actions()
     play.connected()
     play.actions()
-    play.reply(b"-TRYAGAIN later\r\n")
+    play.reply(b"-tag TRYAGAIN later\r\n")
     play.wait(0.025)
     assert play.actions() == ["send 0 write"]
     play.reply(b"+OK\r\n+OK\r\n")
@@ -398,7 +411,7 @@ def test_fail_fast_keeps_trying_where_a_server_lives():
     play.actions()
     play.connected()
     play.actions()
-    play.reply(b"-CLUSTERDOWN no leader\r\n")
+    play.reply(b"-tag CLUSTERDOWN no leader\r\n")
     play.wait(0.1)
     play.actions()
     play.refused()
@@ -486,7 +499,11 @@ def no_majority(play, data, reply):
 
 @pytest.mark.parametrize(
     ("data", "reply"),
-    [(WRITE, b"-CLUSTERDOWN no\r\n"), (READ, b"-CLUSTERDOWN no\r\n"), (READ, b"-UNKNOWN too late\r\n")],
+    [
+        (WRITE, b"-tag CLUSTERDOWN no\r\n"),
+        (READ, b"-tag CLUSTERDOWN no\r\n"),
+        (READ, b"-tag UNKNOWN too late\r\n"),
+    ],
 )
 def test_one_server_of_three_is_no_majority(data, reply):
     error = no_majority(Play([("a", 1), ("b", 2), ("b", 3)]), data, reply)
@@ -504,7 +521,7 @@ def test_two_servers_of_three_are_a_majority_and_something_else_is_the_matter():
         play.actions()
         play.connected()
         play.actions()
-        play.reply(b"-TRYAGAIN later\r\n")
+        play.reply(b"-tag TRYAGAIN later\r\n")
     play.wait(1.0)
     assert str(call.error) == "gave up: TRYAGAIN later"
 
@@ -514,6 +531,7 @@ def test_two_servers_of_three_are_a_majority_and_something_else_is_the_matter():
 
 def test_a_server_that_closes_without_a_word_is_asked_once_whether_it_speaks_tls():
     play = Play(SERVERS[:1], secure=False)
+    play.greeting = None
     call = play.sent(READ)
     play.lost()
     assert play.actions() == ["probe a"]
@@ -531,6 +549,7 @@ def test_a_server_that_closes_without_a_word_is_asked_once_whether_it_speaks_tls
 
 def test_a_probe_that_takes_too_long_is_not_waited_for():
     play = Play(secure=False)
+    play.greeting = None
     call = play.sent(READ)
     play.lost()
     play.actions()
@@ -544,6 +563,7 @@ def test_a_probe_that_takes_too_long_is_not_waited_for():
 @pytest.mark.parametrize("says_so", [True, False])
 def test_a_port_that_speaks_tls_is_said_at_once_and_has_done_nothing(data, says_so):
     play = Play(SERVERS[:1], secure=False)
+    play.greeting = None
     call = play.sent(data)
     if says_so:
         play.reply(b"\x15\x03\x01\x00\x02\x02\x46")
@@ -652,8 +672,10 @@ def test_a_clerk_needs_servers():
 # --------------------------------------------------------------------- the leader
 
 
-def slots(host, port):
-    return b"*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n$%d\r\n%b\r\n:%d\r\n$2\r\nid\r\n" % (len(host), host, port)
+def hello(host, port):
+    """Return a reply to CLERK HELLO that names this leader."""
+    members = b"*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n$%d\r\n%b\r\n:%d\r\n$2\r\nid\r\n" % (len(host), host, port)
+    return TAGGED.replace(b"*0\r\n", members)
 
 
 def test_it_moves_to_the_leader_without_disturbing_what_is_under_way():
@@ -661,12 +683,13 @@ def test_it_moves_to_the_leader_without_disturbing_what_is_under_way():
     call = play.submit()
     play.actions()
     play.connected()
-    assert play.actions() == ["send 0 leader? write"]
-    play.reply(slots(b"c", 3))
+    assert play.actions() == ["send 0 tag? write"]
+    play.reply(hello(b"c", 3))
     assert play.actions() == ["connect c"]
     play.submit()
     assert play.actions() == ["send 0 write"]
     play.connected()
+    assert play.actions() == []
     third = play.submit(READ)
     assert play.actions() == ["send 1 read"]
     play.reply(b"+OK\r\n+OK\r\n", which=0)
@@ -678,9 +701,9 @@ def test_it_moves_to_the_leader_without_disturbing_what_is_under_way():
 @pytest.mark.parametrize(
     "answer",
     [
-        slots(b"a", 1),  # connected to it already
-        slots(b"elsewhere", 9),  # not one of the servers that were given
-        b"-ERR This instance has cluster support disabled\r\n",
+        hello(b"a", 1),  # connected to it already
+        hello(b"elsewhere", 9),  # not one of the servers that were given
+        b"-tag LOADING starting\r\n",
         b"*0\r\n",
         b"*1\r\n*0\r\n",
         b":5\r\n",
@@ -698,7 +721,7 @@ def test_any_other_answer_about_the_leader_changes_nothing(answer):
 def test_a_leader_that_can_not_be_reached_is_left_alone():
     play = Play(prefer_leader=True)
     play.sent()
-    play.reply(slots(b"b", 2))
+    play.reply(hello(b"b", 2))
     assert play.actions() == ["connect b"]
     play.refused()
     play.submit()
@@ -708,13 +731,13 @@ def test_a_leader_that_can_not_be_reached_is_left_alone():
 def test_the_connection_to_the_leader_takes_over_when_the_other_breaks_first():
     play = Play(prefer_leader=True)
     call = play.sent(READ)
-    play.reply(slots(b"b", 2))
+    play.reply(hello(b"b", 2))
     play.actions()
     play.lost(which=0)
     assert play.actions() == []
     play.connected(which=1)
-    assert play.actions() == ["send 1 leader? read"]
-    play.reply(slots(b"b", 2) + b"$1\r\nv\r\n", which=1)
+    assert play.actions() == ["send 1 tag? read"]
+    play.reply(hello(b"b", 2) + b"$1\r\nv\r\n", which=1)
     assert call.reply == b"v"
 
 
@@ -728,4 +751,4 @@ def test_it_asks_for_the_leader_only_now_and_then_so_that_servers_that_disagree_
     play.reply(b"+OK\r\n")
     play.wait(5.0)
     play.submit()
-    assert play.actions() == ["send 0 leader? write"]
+    assert play.actions() == ["send 0 tag? write"]

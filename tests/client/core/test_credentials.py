@@ -7,7 +7,7 @@ from balsadb.client.config.credentials import Credentials, make_credentials
 from balsadb.client.core.call import ClerkOptions, Connect, Send
 from balsadb.client.core.router import Router
 from balsadb.errors import AuthenticationError, CommandError, NoServer, OutcomeUnknown, UsageError
-from client.core.test_core import NAMES, READ, SERVERS, WRITE, Highest, Play
+from client.core.test_core import NAMES, READ, SERVERS, TAGGED, WRITE, Highest, Play
 
 WRONG = b"-WRONGPASS invalid username-password pair or user is disabled.\r\n"
 SECRET = Credentials("secret")
@@ -25,12 +25,14 @@ def test_the_password_goes_first_and_everything_else_waits_for_its_answer():
     call = play.submit()
     assert play.actions() == ["connect a"]
     play.connected()
-    assert play.actions() == ["send 0 login"]
+    assert play.actions() == ["send 0 login tag?"]
     play.submit(READ)
     assert play.actions() == []
     play.reply(b"+O")
     assert play.actions() == []
     play.reply(b"K\r\n")
+    assert play.actions() == []
+    play.reply(TAGGED)
     assert play.actions() == ["send 0 write read"]
     play.reply(b"+OK\r\n")
     assert play.ended() == [call]
@@ -48,7 +50,8 @@ def test_the_database_is_chosen_on_every_connection_before_anything_else(credent
     if credentials is not None:
         assert greeting.data.startswith(credentials.encoded())
         play.reply(b"+OK\r\n")
-        assert play.actions() == []
+    play.reply(TAGGED)
+    assert play.actions() == []
     play.reply(b"+OK\r\n")
     assert play.actions() == ["send 0 read"]
     play.reply(b"$1\r\nv\r\n")
@@ -61,15 +64,15 @@ def test_a_database_that_there_is_not_is_told_at_once():
     call = play.submit(READ)
     play.actions()
     play.connected()
-    play.reply(b"+OK\r\n-ERR DB index is out of range\r\n")
+    play.reply(b"+OK\r\n" + TAGGED + b"-tag ERR DB index is out of range\r\n")
     assert play.ended() == [call]
     assert (type(call.error), str(call.error)) == (CommandError, "ERR DB index is out of range")
 
 
 def let_in(play):
     play.connected()
-    assert play.actions()[-1].endswith("login")
-    play.reply(b"+OK\r\n")
+    assert play.actions()[-1].endswith("login tag?")
+    play.reply(b"+OK\r\n" + TAGGED)
 
 
 def test_every_new_connection_logs_in():

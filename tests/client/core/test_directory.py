@@ -17,7 +17,9 @@ YOUNG = [b"young@20", [2], b"c:1", 0, 0]
 
 
 def hello(cluster, *rows, family=b"one", own=b"home@0"):
-    return cluster.learn(read_hello([b"tag", None, 0, [family, own, list(rows)]]), cluster.root, True)
+    return cluster.learn(
+        read_hello([b"tag", None, 0, [family, own, list(rows)], [b"", [], 0]]), cluster.root, True
+    )
 
 
 def test_the_youngest_shard_has_a_database_in_whatever_order_the_news_comes():

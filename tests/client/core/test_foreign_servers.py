@@ -82,7 +82,7 @@ def answer(address, kind, name, shards):
     if name == b"CLERK":
         members = [[host.encode(), port] for host, port in ([address] if kind == "forming" else SERVERS)]
         own, rows = b"cache@9" if address in CACHE else b"home@0", shards if cluster_id == b"one" else []
-        lineage = [cluster_id + own if address in CACHE else cluster_id, [b"one"] * (kind == "restored")]
+        lineage = [cluster_id + own if address in CACHE else cluster_id, [b"one"] * (kind == "restored"), 0]
         return [b"tag", [[0, 16383, *members]], 0, [cluster_id, own, rows], lineage]
     if name == b"HEARTBEAT":
         return b"HEARTBEAT x"

@@ -7,24 +7,23 @@ from balsadb.client.core.connection.connection import GRACE_SECONDS
 from balsadb.client.core.router import Router
 from balsadb.errors import OutcomeUnknown
 from balsadb.replica.requests.refusals import BUSY, CUT_OFF, CUT_OFF_OPEN
-from client.core.test_core import READ, SERVERS, WRITE, Highest, Play
+from client.core.test_core import READ, SERVERS, TAGGED, WRITE, Highest, Play
 
-TAGGED, UNTAGGED = b"*3\r\n$3\r\ntag\r\n*0\r\n:0\r\n", b"-ERR unknown command 'CLERK'\r\n"
 BEATING, BEAT = b"$11\r\nHEARTBEAT x\r\n", b"-HEARTBEAT x\r\n"
 ACCEPTED = TAGGED + BEATING
 
 
-def open_to(play, host, reply=ACCEPTED):
+def open_to(play, host):
     assert play.actions()[-1] == f"connect {host}"
     play.connected()
     assert play.actions() == [f"send {len(play.open) - 1} tag? heartbeats?"]
-    play.reply(reply)
+    play.reply(ACCEPTED)
 
 
-def started(*commands, reply=ACCEPTED):
+def started(*commands):
     play = Play(heartbeat_timeout=0.7)
     calls = [play.core.submit(command, play.now + 100, None, True) for command in commands]
-    open_to(play, "a", reply)
+    open_to(play, "a")
     play.actions()
     return play, calls
 
@@ -65,8 +64,9 @@ def test_a_pause_of_the_client_is_not_taken_for_silence():
     assert play.actions() == []
 
 
-def test_an_older_server_gets_the_answer_timeout():
-    play, _ = started(READ, reply=UNTAGGED + b"-ERR unknown command 'HEARTBEAT'\r\n")
+def test_without_heartbeats_a_server_gets_the_answer_timeout():
+    play = Play(heartbeat_timeout=None)
+    play.sent(READ, timeout=100)
     assert seconds_until_it_acts(play) == 3
 
 

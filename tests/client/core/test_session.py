@@ -20,6 +20,7 @@ from balsadb.errors import (
     ReplyLost,
     SessionExpired,
 )
+from balsadb.kv.protocol.errors import SEQUENCE_REUSED
 from balsadb.kv.protocol.limits import SESSION_WINDOW as WINDOW
 from balsadb.resp.parser import CommandParser
 from client.core.test_core import READ as TEST_READ
@@ -43,7 +44,7 @@ class SessionPlay(Play):
         """Return the commands that are sent now; connections are made at once."""
         commands = []
         for _ in range(3):
-            for action in self.core.actions(self.now):
+            for action in self.take_actions():
                 if hasattr(action, "data"):
                     commands += CommandParser().feed(action.data)
                 elif hasattr(action, "address"):
@@ -129,7 +130,7 @@ def test_a_write_that_was_refused_or_never_sent_in_an_ended_session_moves_to_a_n
     play = SessionPlay()
     refused, sent = play.opened(), play.submit()
     play.sends()
-    play.reply(b"-SESSIONEXPIRED no such session\r\n" * 2)
+    play.reply(b"-tag SESSIONEXPIRED no such session\r\n" * 2)
     assert play.sends() == [f"SESSION OPEN {NONCE.decode()} 60000"]
     play.reply(bulk(b"new"))
     assert play.sends() == ["ONCE new 1 1 APPEND k v", "ONCE new 2 1 APPEND k v"]
@@ -144,7 +145,7 @@ def test_a_write_with_an_open_outcome_ends_with_its_session():
     play.sends()
     play.lost()
     play.sends()
-    play.reply(b"-SESSIONEXPIRED no such session\r\n:5\r\n")
+    play.reply(b"-tag SESSIONEXPIRED no such session\r\n:5\r\n")
     assert isinstance(first.error, SessionExpired)
     assert second.reply == 5  # answered before it ended
 
@@ -155,7 +156,7 @@ def test_all_waiting_writes_with_an_open_outcome_end_when_the_session_turns_out_
     play.sends()
     play.lost()
     play.sends()
-    play.reply(b"-SESSIONEXPIRED no such session\r\n")
+    play.reply(b"-tag SESSIONEXPIRED no such session\r\n")
     play.lost()
     play.sends()
     assert isinstance(first.error, SessionExpired)
@@ -165,12 +166,12 @@ def test_all_waiting_writes_with_an_open_outcome_end_when_the_session_turns_out_
 @pytest.mark.parametrize(
     ("refusal", "after_one", "after_an_open_one"),
     [
-        (b"-NOAUTH no\r\n", AuthenticationError, OutcomeUnknown),
-        (b"-ERR wrong number of arguments for 'append' command\r\n", CommandError, OutcomeUnknown),
-        (b"-SOMETHING new\r\n", CommandError, OutcomeUnknown),
+        (b"-tag NOAUTH no\r\n", AuthenticationError, OutcomeUnknown),
+        (b"-tag ERR wrong number of arguments for 'append' command\r\n", CommandError, OutcomeUnknown),
+        (b"-tag SOMETHING new\r\n", CommandError, OutcomeUnknown),
         (b"-WRONGTYPE no\r\n", CommandError, CommandError),
         (b"-ERR value is not an integer or out of range\r\n", CommandError, CommandError),
-        (b"-DONE not kept\r\n", ReplyLost, ReplyLost),
+        (b"-tag DONE not kept\r\n", ReplyLost, ReplyLost),
     ],
 )
 def test_an_open_outcome_is_settled_only_by_what_the_session_answers(refusal, after_one, after_an_open_one):
@@ -185,21 +186,24 @@ def test_an_open_outcome_is_settled_only_by_what_the_session_answers(refusal, af
     play.lost()
     play.sends()
     play.reply(refusal)
+    if not call.done:
+        assert play.sends() == ["ONCE id 1 1 OBJECT HELP"]
+        play.reply(b"-tag %b\r\n" % SEQUENCE_REUSED.text)
     assert type(call.error) is after_an_open_one
 
 
 def test_a_deadline_after_definite_refusals_only_says_not_applied_and_after_an_open_one_unknown():
     for event, error in [
-        (lambda play: play.reply(b"-TRYAGAIN busy\r\n"), NotApplied),
+        (lambda play: play.reply(b"-tag TRYAGAIN busy\r\n"), NotApplied),
         (lambda play: play.lost(), OutcomeUnknown),
-        (lambda play: play.reply(b"-UNKNOWN open\r\n"), OutcomeUnknown),
+        (lambda play: play.reply(b"-tag UNKNOWN open\r\n"), OutcomeUnknown),
     ]:
         play = SessionPlay(backoff_min=50.0, backoff_max=50.0)
         call = play.opened(timeout=1.0)
         play.sends()
         event(play)
         play.sends()
-        play.reply(b"-TRYAGAIN busy\r\n")
+        play.reply(b"-tag TRYAGAIN busy\r\n")
         play.wait(1.0)
         assert type(call.error) is error
 
@@ -224,7 +228,7 @@ def test_a_session_that_can_not_be_opened_in_time_is_the_reason_given():
     play = SessionPlay(backoff_min=50.0, backoff_max=50.0)
     call = play.submit(timeout=1.0)
     play.sends()
-    play.reply(b"-TRYAGAIN the table of sessions is full\r\n")
+    play.reply(b"-tag TRYAGAIN the table of sessions is full\r\n")
     play.wait(1.0)
     assert type(call.error) is NotApplied
     assert "the table of sessions is full" in str(call.error)
@@ -277,7 +281,7 @@ def test_a_renewal_that_says_the_session_is_over_makes_the_next_write_open_anoth
     play.reply(b":1\r\n")
     play.wait(20.0)
     play.sends()
-    play.reply(b"-SESSIONEXPIRED no such session\r\n")
+    play.reply(b"-tag SESSIONEXPIRED no such session\r\n")
     play.submit()
     assert play.sends() == [f"SESSION OPEN {NONCE.decode()} 60000"]
 

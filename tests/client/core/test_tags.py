@@ -8,7 +8,7 @@ from balsadb.errors import CommandError, NotApplied, OutcomeUnknown, SessionExpi
 from balsadb.kv.protocol.errors import REPLY_NOT_KEPT, SEQUENCE_REUSED, SESSION_EXPIRED
 from balsadb.replica.requests import refusals
 from client.core.test_directory import HOME, hello
-from client.core.test_heartbeats import BEAT, BEATING, TAGGED, UNTAGGED
+from client.core.test_heartbeats import BEAT, BEATING
 from client.core.test_session import SessionPlay
 
 SCRIPT = operations.execute("EVAL", "script", 0).command
@@ -19,9 +19,8 @@ OF_USERS = [b"SESSIONEXPIRED log in", b"UNKNOWN customer", b"TRYAGAIN later", b"
 class TaggedPlay(SessionPlay):
     """Answers handshakes and SESSION OPEN by itself."""
 
-    def __init__(self, greeting=TAGGED, **options):
-        super().__init__(heartbeat_timeout=0.6, **options)
-        self.greeting = greeting
+    def __init__(self, heartbeat_timeout=0.6, **options):
+        super().__init__(heartbeat_timeout=heartbeat_timeout, **options)
 
     def sends(self):
         sent = super().sends()
@@ -72,25 +71,6 @@ def test_a_tagged_error_is_retried_and_shown_without_its_tag():
     assert play.sends() == ["ONCE id 1 1 EVAL script 0"]
     play.reply(b"-tag NOPERM no\r\n")
     assert str(call.error) == "NOPERM no"
-
-
-@pytest.mark.parametrize("text", OF_USERS)
-def test_an_older_node_is_known_by_its_wording(text):
-    play = TaggedPlay(UNTAGGED)
-    call = play.begin(SCRIPT)
-    play.reply(b"-%b\r\n" % text)
-    assert (type(call.error), play.sends()) == (CommandError, [])
-
-
-def test_a_script_that_imitates_an_older_node_runs_once_and_is_not_called_unapplied():
-    play = TaggedPlay(UNTAGGED)
-    call = play.begin(SCRIPT)
-    play.reply(b"-%b\r\n" % SESSION_EXPIRED.text)
-    assert (type(call.error), play.sends()) == (SessionExpired, [])
-    call = play.begin(SCRIPT)
-    play.reply(b"-%b\r\n" % refusals.BUSY.text)
-    play.wait(11)
-    assert type(call.error) is OutcomeUnknown
 
 
 @pytest.mark.parametrize(
@@ -219,11 +199,11 @@ def test_a_retry_waits_only_for_the_rest_of_the_timeout_and_then_asks_the_sessio
     assert call.reply == [b"jobs", b"one"]
 
 
-def test_an_older_node_gets_a_blocked_command_again_before_its_session_expires():
-    play = TaggedPlay(UNTAGGED)
+def test_without_heartbeats_a_blocked_command_is_sent_again_since_its_node_may_have_vanished():
+    play = TaggedPlay(heartbeat_timeout=None)
     call = play.begin(blocking("BLPOP jobs 0"))
     for _ in range(8):
-        play.beat(10.2)
+        play.wait(10.2)
         assert (play.sends(), call.done) == (["ONCE id 1 1 BLPOP jobs 0"], False)
 
 

@@ -111,10 +111,8 @@ PROXY = {
     "proxy_only": True,
     "nodes": 3,
     "proxy_cuts": 0.1,
-    "old_ports": (),
-    "untagged_ports": (),
 }
-"""A proxy whose connections to nodes of this release are often cut."""
+"""A proxy whose connections to nodes are often cut."""
 HEALTHY_PROXY = structs.asdict(FaultPlan(proxy=True, proxy_only=True, proxy_cuts=0.05, flawless=True))
 """The same on a healthy cluster, where no command may fail."""
 LEASES = structs.asdict(FaultPlan(leases=True, clock_drift=DRIFT_MAX, ambushes=120.0, election_ticks=20))

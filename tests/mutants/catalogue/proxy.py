@@ -22,13 +22,6 @@ PROXY_BUGS = (
         focus=HEALTHY_PROXY,
     ),
     mutant(
-        "a script's error from a node without tags is taken for a refusal",
-        "S11",
-        60,
-        ("client.core.connection.dialect:Dialect.read_refusal", "call.command.runs_script", "False"),
-        focus={**PROXY, "untagged_ports": (1, 2, 3)},
-    ),
-    mutant(
         "a retried EXEC has no watched revisions",
         "S7",
         40,

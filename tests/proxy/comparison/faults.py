@@ -25,9 +25,15 @@ FAULTS = {
     ),
     "exec-retried-without-watches": fault(
         (
+            "client.failover.transaction:Transaction.whole",
+            "return _ending(kind, start + _watching(watched) + rest, argv)",
+            "command = _ending(kind, start + _watching(watched) + rest, argv); "
+            "command.brief = _ending(kind, start + rest, argv); return command",
+        ),
+        (
             "client.core.shard.call_queue:CallQueue.detach",
             "call.sequence = 0",
-            "call.sequence = 0; call.command = call.command.older or call.command",
+            "call.sequence = 0; call.command = call.command.brief or call.command",
         ),
         seeds=range(1, 200, 2),
     ),
@@ -65,11 +71,15 @@ FAULTS = {
         ("client.protocol.stream_ends:ask_for_ends", "if keys else None", "if False else None"),
     ),
     "waiter-loses-place": fault(
-        ("client.core.connection.connection:Connection.interrupt_at", "bool(self.dialect.tag)", "False"),
+        (
+            "client.core.connection.connection:Connection.interrupt_at",
+            "bool(self.dialect.heartbeat)",
+            "False",
+        ),
         (
             "client.core.connection.connection:Connection.interrupt",
-            "if not self.dialect.tag:",
-            "if not self.dialect.tag or wait._interrupt_at > self._context.now:",
+            "if not self.dialect.heartbeat:",
+            "if not self.dialect.heartbeat or wait._interrupt_at > self._context.now:",
         ),
         seeds=range(100, 301, 100),
     ),

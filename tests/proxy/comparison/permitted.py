@@ -3,7 +3,8 @@
 Always:
 
 1. Client ids, addresses, and the contents of CLIENT LIST, CLIENT INFO, INFO, MONITOR and SLOWLOG.
-2. HEARTBEAT and CLERK are refused. EXEC aborts if the permission for a queued command was revoked.
+2. HEARTBEAT and CLERK are refused before CLERK HELLO.
+   EXEC aborts if the permission for a queued command was revoked.
 
 With moves:
 

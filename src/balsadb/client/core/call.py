@@ -82,8 +82,7 @@ class ClerkOptions:
     wait_interval: float = 10.0
     """A blocking command such as BLPOP has up to this much more time for retries than another.
 
-    An older server, or one without heartbeats, gets the command again after this time, which keeps the
-    session alive. At most a third of `session_ttl` is used.
+    Without heartbeats, the command is sent again after this time. At most a third of `session_ttl` is used.
     """
     backoff_min: float = 0.025
     """Backoff after every server has failed once; doubles with each further round."""
@@ -193,6 +192,7 @@ class Call:
         "error",
         "first_sent",
         "holder",
+        "is_answered",
         "is_open",
         "kind",
         "losses",
@@ -237,6 +237,8 @@ class Call:
         """The latest attempt's replies before the last one, if the command has several."""
         self.refusal = b""
         """The text of the error reply that ended the latest attempt; empty if there was none."""
+        self.is_answered = False
+        """True if that error is the command's own reply, and not a node's refusal."""
         self.early = b""
         """For a transaction, the first error reply to MULTI or a queued command; empty if there was none."""
         self.reason = ""

@@ -80,7 +80,7 @@ class Router:
         self.status = Status(self._context, self._clients, self._connections)
         logins = [] if credentials is None else [credentials.encoded()]
         state = [encode("SELECT", database)] if database else []
-        self._main.set_handshake(Handshake(logins, state, None, database))
+        self._main.set_handshake(Handshake(logins, state, database))
 
     def _add_client(self) -> ShardClient:
         cursor = Cursor(self._context, self.cluster, self._servers)

@@ -2,7 +2,7 @@
 
 A blocking command is sent once, with its whole timeout, so that it keeps its place among the waiters. A retry
 must have the same arguments to be the same command to its session. Its node would wait for the whole timeout
-again, so the client interrupts it. An older node can only be interrupted by closing the connection.
+again, so the client interrupts it. A connection without heartbeats is closed for that.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.kv.protocol.reply import NullArray
 
 INTERRUPT: Final = b"\n"
-"""Unblocks the command of a tagged connection. A node ignores it if that has not blocked yet."""
+"""Unblocks the command in flight. A node ignores it if that has not blocked yet."""
 INTERRUPT_SECONDS: Final = 0.2
 """So it is repeated at this interval."""
 
@@ -29,7 +29,6 @@ class Waiting:
         "_allowance",
         "_ends_at",
         "_interrupt_at",
-        "_is_once",
         "_seconds",
         "has_last",
         "has_timed_out",
@@ -50,7 +49,6 @@ class Waiting:
         self.has_timed_out = False
         """True once that time has begun."""
         self._seconds = command.seconds
-        self._is_once = kind is Kind.ONCE
         self._allowance = 0.0  # the time from the first attempt to the call's deadline
         self._ends_at = inf  # when the command's timeout passes
         self._interrupt_at = inf
@@ -71,14 +69,13 @@ class Waiting:
         self._allowance = 0.0
         self._interrupt_at = inf if self.is_last else 0.0
 
-    def interrupt_at(self, has_tag: bool, has_heartbeats: bool, interval: float) -> float:
-        """Return when to interrupt the latest attempt, on a connection with these properties."""
-        if has_tag or self.is_last:
+    def interrupt_at(self, has_heartbeats: bool, interval: float) -> float:
+        """Return when to interrupt the latest attempt, on a connection with or without heartbeats."""
+        if has_heartbeats or self.is_last:
             return self._interrupt_at
         if not self.has_last:
             return self._interrupt_at if self._ends_at == -inf else inf
-        # An older node does not renew the session, and one without heartbeats may have vanished.
-        repeats = interval < self._seconds and (self._is_once or not has_heartbeats)
+        repeats = interval < self._seconds  # the node may have vanished
         return min(self._interrupt_at, self.sent_at + interval if repeats else inf)
 
     def interrupted(self, now: float) -> None:

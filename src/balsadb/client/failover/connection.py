@@ -42,6 +42,7 @@ from balsadb.client.protocol.error_classes import is_wrong_password
 from balsadb.errors import AuthenticationError
 
 WRONG_PASSWORDS_MAX: Final = 3
+_FOR_NODES: Final = b"-ERR unknown command '%b': it is for connections straight to a node\r\n"
 
 
 class FailoverConnection:
@@ -298,9 +299,7 @@ class FailoverConnection:
         """End a client whose connection a node closes: its user is gone, or it guesses passwords."""
         is_login = call.command.name in (b"AUTH", b"HELLO")
         self._wrong_passwords += is_login and is_wrong_password(call.refusal)
-        # At an older node a script can imitate the error. The core has left a node that really sent it.
-        is_real = not (is_login or (call.command.runs_script and self.core.status.server is not None))
-        if self._wrong_passwords >= WRONG_PASSWORDS_MAX or (self.state.login and is_real):
+        if self._wrong_passwords >= WRONG_PASSWORDS_MAX or (self.state.login and not is_login):
             self.close()
 
     # ------------------------------------------------------------------ starting commands
@@ -338,9 +337,7 @@ class FailoverConnection:
             self.transactions.forget_user()
             self._state_commands.reset()
         elif name in OF_NODES:
-            self.replies.say(
-                b"-ERR unknown command '%b': it is for connections straight to a node\r\n" % name
-            )
+            self.replies.say(self.policy.run_of_nodes(argv) or _FOR_NODES % name)
         elif name in SUBSCRIBING:
             self._state_commands.subscribe(argv)
         elif name == b"EXEC" and self.state.watched:

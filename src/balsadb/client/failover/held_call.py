@@ -43,7 +43,7 @@ class HeldCall:
             self._pipeline.replies.keep_alone()
         elif now >= self.repeat_at:
             self.repeat_at = inf
-            self._attempt = self._submit_again(call)
+            self._attempt = self._pipeline.policy.submit(call.command)
             self._pipeline.replies.replace_oldest(self._attempt)
         return True
 
@@ -64,9 +64,3 @@ class HeldCall:
         elif not (self.repeat_at < inf or has_met_full_disks(call) or pipeline.policy.repeat_seconds(call)):
             return False
         return now < self._deadline
-
-    def _submit_again(self, call: Call) -> Call:
-        core = self._pipeline.core
-        if call.command.older is not None and core.status.user is None:
-            core.disconnect("an EXEC has used up its watches")  # an older node gets no revisions with it
-        return self._pipeline.policy.submit(call.command)

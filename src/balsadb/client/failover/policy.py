@@ -40,6 +40,8 @@ class Policy:
         """The names of the reads whose replies must pass `answer`."""
         self.outlives_kill = True
         """Whether a caller that awaits no messages stays connected after CLIENT KILL."""
+        self.is_as_node = False
+        """Whether the caller is itself one of our clients, and gets the replies that a node gives those."""
         self._waits_for_room = waits_for_room
 
     def submit(self, command: Command, once: bool = False) -> Call:
@@ -54,6 +56,10 @@ class Policy:
     def block(self, argv: list[bytes], command: Command, shows: bool) -> bool:
         """Take over a command that may block, or return False to have it run like any other."""
         return False
+
+    def run_of_nodes(self, argv: list[bytes]) -> bytes:
+        """Return the reply to CLERK or HEARTBEAT outside MULTI; empty to refuse it."""
+        return b""
 
     def note_state(self) -> None:
         """Note that the connection's state may have changed."""

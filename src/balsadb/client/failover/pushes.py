@@ -25,8 +25,6 @@ def as_push(frame: bytes, tag: bytes, only_listens: bool, monitors: bool) -> byt
     if frame.startswith(b">"):
         return b"" if is_confirmation(frame) else frame
     if monitors and frame.startswith(b"+"):
-        if not tag:
-            return frame if frame[1:2].isdigit() else b""
         return b"+" + frame[1 + len(tag) :] if frame.startswith(tag, 1) else b""
     return frame if only_listens and frame.startswith(_MESSAGES) else b""
 

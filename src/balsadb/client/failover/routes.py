@@ -54,7 +54,7 @@ wait for the read's reply, which costs a pipeline of alternating reads and write
 pair."""
 
 OF_NODES: Final = b"CLERK", b"HEARTBEAT"
-"""The commands between a core and a node, which a client may not send through it."""
+"""The commands between a core and a node, which are never passed on."""
 ON_OTHERS: Final = frozenset(b"KILL PAUSE UNBLOCK UNPAUSE".split())
 """The subcommands of CLIENT that act on other connections of a node, and can't be retried."""
 

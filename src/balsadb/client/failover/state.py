@@ -222,13 +222,7 @@ class ConnectionState:
         settings = len(state)
         state += [[b"MONITOR"]] * self.monitors
         state += [[kind, channel] for kind, held in self.subscriptions.items() for channel in held]
-        for_older: list[list[bytes]] = []
-        if self.watched:
-            # An older node can't take over a watch, so its EXEC must abort. It does if a SELECT has left the
-            # database of a WATCH. A retry of an EXEC that has run still gets the reply from its session.
-            for_older = [[b"WATCH", next(iter(self.watched))]]
-            for_older += [[b"SELECT", b"%d" % number] for number in (0, 1, self.database)]
-        handshake = Handshake(_encoded(logins), _encoded(state), _encoded(for_older), self.database)
+        handshake = Handshake(_encoded(logins), _encoded(state), self.database)
         handshake.settings, handshake.slot = handshake.state[:settings], self.slot_of_channels([])
         return handshake
 

@@ -135,8 +135,6 @@ class StateCommands:
         revisions: Any = None if call.error else decode_frame(call.reply)
         if isinstance(revisions, list):
             self._state.watch(keys, revisions)
-        elif call.error is None:  # an older node keeps them to itself
-            self._state.watch(keys, [NO_REVISION] * len(keys))
         elif has_failed(call) or is_of_watch_limit(call.refusal):
             self._state.watch(keys[:1], [NO_REVISION])
             self._core.disconnect("a WATCH has failed")

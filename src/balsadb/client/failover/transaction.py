@@ -15,7 +15,6 @@ from balsadb.client.failover.replies import has_failed, last_reply, leading_repl
 from balsadb.client.protocol.administration import pin_for
 from balsadb.client.protocol.encoding import (
     MULTI,
-    NOTHING,
     TRANSACTION_BYTES_MAX,
     TRANSACTION_COMMANDS_MAX,
     Command,
@@ -102,13 +101,10 @@ class Transaction:
         """Return a command that gets the replies which the client expects, and runs nothing."""
         unanswered = self._unanswered()
         lead = [MULTI, *_watching(watched if self.select else {})]  # a node refuses SELECT after WATCH
-        command = _ending(
+        self._multi_at = 0
+        return _ending(
             Kind.READ, lead + [encode_command(argv) for argv in unanswered], [b"CLERK", b"DISCARD"]
         )
-        # An older node can't check commands without ending a WATCH. It reports their errors at EXEC.
-        unwatches = bool(watched and unanswered) and is_discard(unanswered[-1])
-        command.older, self._multi_at = unchecked(Kind.READ, [b"UNWATCH"]) if unwatches else NOTHING, 0
-        return command
 
     def whole(self, argv: list[bytes], watched: dict[bytes, bytes]) -> Command:
         """Return the transaction as one command; `argv` is its EXEC."""
@@ -118,10 +114,8 @@ class Transaction:
             kind = Kind.ONCE if self._writes and not self._has_failed else Kind.READ
         start = [self._caching, MULTI] if self._caching else [MULTI]
         rest = [_REFUSED] * self._has_failed + [encode_command(one) for one in self.commands]
-        command, self._multi_at = _ending(kind, start + _watching(watched) + rest, argv), len(start) - 1
-        if watched:
-            command.older = _ending(kind, start + rest, argv)
-        return command
+        self._multi_at = len(start) - 1
+        return _ending(kind, start + _watching(watched) + rest, argv)
 
     def refusal(self, call: Call) -> bytes:
         """Return the error with which a node has refused MULTI and run nothing; empty if it has not."""

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import Final
 
+from balsadb.client.core.call import Call
 from balsadb.client.core.waiting import NULLS
 from balsadb.client.failover.pipeline import Pipeline
 from balsadb.client.failover.replies import (
@@ -17,10 +19,13 @@ from balsadb.client.failover.routes import (
     name_of,
 )
 from balsadb.client.failover.state_commands import StateCommands
-from balsadb.client.failover.transaction import TOO_LARGE, Transaction, is_discard
+from balsadb.client.failover.transaction import OK, TOO_LARGE, Transaction, is_discard
 from balsadb.client.protocol.administration import ShardPin
 from balsadb.client.protocol.encoding import Kind, unchecked
 from balsadb.client.protocol.error_classes import is_aborted_exec, is_of_replaced_history
+from balsadb.kv.protocol.command_slots import NO_REVISION
+
+_OF_CLERK: Final = [b"WATCH"], [b"DISCARD"]
 
 
 class TransactionCommands:
@@ -72,7 +77,8 @@ class TransactionCommands:
         if name == b"EXEC" or (name == b"ONCE" and len(argv) > 4 and name_of(argv[4]) == b"EXEC"):
             return self._execute(transaction, argv)
         leaves = name == b"QUIT" or (name == b"RESET" and len(argv) == 1)
-        if not (leaves or is_discard(argv)) and transaction.fits(argv):
+        is_of_clerk = name == b"CLERK" and self._policy.is_as_node and argv[1:2] in _OF_CLERK
+        if not (leaves or is_of_clerk or is_discard(argv)) and transaction.fits(argv):
             # No node knows a command without a name, so it refuses one in place of those that we keep back.
             transaction.add([b""] if name in OF_NODES else argv, route, self._replies.next_shows())
             return True
@@ -84,6 +90,8 @@ class TransactionCommands:
         elif transaction.is_unanswered:
             self.dry_run(transaction)
             return False
+        elif is_of_clerk:
+            self._take_clerk(argv)
         elif leaves:
             self.open = None
             self._pipeline.run_next([argv])
@@ -92,6 +100,18 @@ class TransactionCommands:
             self._replies.say(TOO_LARGE)
         return True
 
+    def _take_clerk(self, argv: list[bytes]) -> None:
+        """Take CLERK DISCARD or CLERK WATCH. Another connection's revisions may be of another history."""
+        if argv[1] == b"DISCARD":
+            self.open = None
+        elif dict(zip(argv[2::2], argv[3::2], strict=False)) != self._state.watched:
+            self._state.watched = dict.fromkeys(argv[2:3], NO_REVISION)
+        self._replies.say(OK)
+
+    def _refusal(self, transaction: Transaction, call: Call) -> bytes:
+        """Return the error of a refused MULTI, if its commands are to run singly. Our clients' never do."""
+        return b"" if self._policy.is_as_node else transaction.refusal(call)
+
     def dry_run(self, transaction: Transaction) -> None:
         """Get the replies that the client expects before it sends EXEC."""
         call = self._policy.submit(transaction.dry_run(self._state.watched))
@@ -99,7 +119,7 @@ class TransactionCommands:
 
     def _dry_run_ended(self, transaction: Transaction, pending: Pending) -> list[bytes]:
         call = pending.call
-        if refusal := transaction.refusal(call):
+        if refusal := self._refusal(transaction, call):
             return self._run_singly(transaction, refusal, [])
         if has_failed(call) or (call.error is not None and call.before):
             self._pipeline.end()  # the client can't tell whether it is inside a transaction
@@ -139,7 +159,7 @@ class TransactionCommands:
 
     def _executed_alone(self, transaction: Transaction, argv: list[bytes], pending: Pending) -> list[bytes]:
         call = pending.call
-        if refusal := transaction.refusal(call):
+        if refusal := self._refusal(transaction, call):
             return self._run_singly(transaction, refusal, [argv])
         self._may_begin = call.error is None
         aborted = b""

@@ -112,7 +112,6 @@ class Command:
         "kind",
         "lead",
         "led",
-        "older",
         "pin",
         "seconds",
         "size",
@@ -136,8 +135,6 @@ class Command:
         """How long the command may block on the server."""
         self.brief: Command | None = None
         """For a blocking read, the same read with the shortest timeout."""
-        self.older: Command | None = None
-        """What to send instead to a node that does not know CLERK; None if that is this command too."""
         self.pin: Pin | None = None
         self.slot = UNKNOWN_SLOT
         """What the command is routed by in a spread database (`kv.protocol.command_slots`)."""
@@ -172,9 +169,8 @@ class Command:
     def precede(self, lead: bytes, replies: int) -> None:
         """Add encoded commands, with that many replies, to the start of every attempt."""
         self.lead, self.led, self.size = lead + self.lead, self.led + replies, self.size + len(lead)
-        for variant in self.brief, self.older:
-            if variant is not None:
-                variant.precede(lead, replies)
+        if self.brief is not None:
+            self.brief.precede(lead, replies)
 
     def encoded(self) -> bytes:
         """Return the command in RESP, without a session's ONCE wrapper."""

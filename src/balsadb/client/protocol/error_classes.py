@@ -11,7 +11,6 @@ nothing about earlier ones.
 
 from __future__ import annotations
 
-import re
 from enum import Enum
 from typing import Final
 
@@ -100,22 +99,8 @@ _BY_BEGINNING: Final = (
 _SPECIAL: Final = frozenset(beginning.split(b" ", 1)[0] for beginning, _ in _BY_BEGINNING)
 
 
-_OF_OLDER_NODES: Final = (
-    rb"(CLUSTERDOWN|TRYAGAIN) .*(; nothing was done|certainly not applied|confirms it|to another one)"
-    rb"|UNKNOWN .*; the command may have been applied"
-    rb"|LOADING (BalsaDB is replaying its log|this node.*; use another node)"
-    rb"|SESSIONEXPIRED there is no such session, or no more; this request did nothing"
-    rb"|DONE the command was done exactly once, and .*"
-    rb"|NOAUTH Authentication required\."
-    rb"|(NOPERM|OOM|ERR) .*; this request did nothing"
-    rb"|NOPERM User \S+ has no permissions to run the 'once' command"
-    rb"|ERR unknown command .*"
-)
-"""The errors with which the releases that have no tags may refuse a script."""
-
-
 def judge_tagged(error: ErrorReply) -> ErrorClass:
-    """Classify an error on a connection whose node tags its own."""
+    """Classify an error, which is the command's own reply unless its node has tagged it."""
     if not error.by_node:
         return ErrorClass.ANSWERED
     error_class = judge(error.text)
@@ -165,11 +150,6 @@ def is_aborted_exec(frame: bytes) -> bool:
 def fails_transaction(frame: bytes) -> bool:
     """Tell whether an encoded reply inside MULTI makes EXEC fail."""
     return not frame.startswith((b"+", b"-ERR MULTI calls can not be nested", b"-ERR WATCH inside MULTI"))
-
-
-def may_be_a_refusal(text: bytes) -> bool:
-    """Tell whether the error reply to a script has the wording of a node that has no tags."""
-    return re.fullmatch(_OF_OLDER_NODES, text) is not None
 
 
 def without_denial(reason: str) -> str:

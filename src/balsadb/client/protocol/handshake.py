@@ -7,35 +7,28 @@ from typing import Final
 from balsadb.client.protocol.encoding import encode
 
 ASK_FOR_TAG: Final = encode("CLERK", "HELLO")
-"""Its reply describes the node and its cluster. An older server replies with an error."""
+"""Its reply describes the node and its cluster. A server that does not know it is not used."""
 
 ASK_FOR_HEARTBEATS: Final = encode("HEARTBEAT")
-"""Its reply is the text of the error replies that are heartbeats. An older server replies with an error."""
+"""Its reply is the text of the error replies that are heartbeats."""
 
 ASK_FOR_LEASES: Final = encode("CLERK", "LEASES")
-"""Lets the leader answer the connection's reads under a lease. An older server replies with an error."""
+"""Lets the leader answer the connection's reads under a lease. A proxy refuses it."""
 
 ASK_FOR_POSITIONS: Final = encode("CLERK", "POSITIONS")
-"""Makes the node tell a subscriber its position in the log. An older server replies with an error."""
-
-ASK_FOR_MEMBERS: Final = encode("CLUSTER", "SLOTS")
-"""The query for the members on a connection without a tag. It needs a permission, unlike `ASK_FOR_TAG`."""
+"""Makes the node tell a subscriber its position in the log. A proxy or a node of 0.7.0 refuses it."""
 
 
 class Handshake:
     """The encoded commands that give a new connection its state. Each has one reply, and must succeed."""
 
-    __slots__ = ("database", "for_older", "logins", "settings", "slot", "state")
+    __slots__ = ("database", "logins", "settings", "slot", "state")
 
-    def __init__(
-        self, logins: list[bytes], state: list[bytes], for_older: list[bytes] | None = None, database: int = 0
-    ) -> None:
+    def __init__(self, logins: list[bytes], state: list[bytes], database: int = 0) -> None:
         self.database = database
         """The selected database, which decides the shard."""
         self.logins = logins
         """The commands up to the last AUTH, after which the client asks for a tag and for heartbeats."""
-        self.for_older = for_older or []
-        """What a node that gives no tag gets next."""
         self.state = state
         """The other commands."""
         self.settings = state

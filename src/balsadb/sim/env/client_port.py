@@ -7,7 +7,6 @@ replies. This module replaces `ClientConnection`, and the handlers that need a w
 from __future__ import annotations
 
 import asyncio
-from enum import IntEnum
 from itertools import takewhile
 from types import SimpleNamespace
 from typing import cast
@@ -34,17 +33,7 @@ from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.env.port_registry import PortRegistry
 from balsadb.sim.views import ServerView
 
-
-class Release(IntEnum):
-    """What the port of a release knows. Each level includes those before it."""
-
-    PLAIN = 0
-    HEARTBEAT = 1
-    CLERK = 2
-
-
-_NEEDS = {b"HEARTBEAT": Release.HEARTBEAT, b"CLERK": Release.CLERK}
-_LOCAL = b"CLERK", b"CLUSTER", b"HEARTBEAT", b"SELECT"
+_LOCAL = b"CLERK", b"HEARTBEAT", b"SELECT"
 """The commands of Clerks and proxies that a node answers without its replica."""
 
 
@@ -74,7 +63,7 @@ class _View:
 class ClientPort(asyncio.Protocol):
     """The server's side of a connection from a Clerk or a proxy."""
 
-    def __init__(self, server: ServerView, loop: ProcessLoop, release: Release) -> None:
+    def __init__(self, server: ServerView, loop: ProcessLoop) -> None:
         assert server.replica is not None
         self.state = ClientState(1)
         self.state.opened_ms = server.monotonic_ms()
@@ -82,7 +71,6 @@ class ClientPort(asyncio.Protocol):
         self._server = server
         self._replica = server.replica
         self._loop = loop
-        self._release = release
         self._token = b"%08x%08x" % (server.id, server.starts)
         self._parser = CommandParser()
         self._order = ConnectionOrder(self)
@@ -168,7 +156,7 @@ class ClientPort(asyncio.Protocol):
             self._submit(group)
             return
         argv = backlog.pop(0)
-        if self._is_unknown(argv):
+        if lookup(argv[0]) is None:
             self._submit(self._dispatcher.refuse(argv, unknown_command(argv)))
         elif self._dispatcher.transactions.current is None and (reply := self._answer(argv)) is not None:
             self._replies.items.append(encode_reply(reply, False))
@@ -196,19 +184,14 @@ class ClientPort(asyncio.Protocol):
 
     # ------------------------------------------------------------------ local commands
 
-    def _is_unknown(self, argv: list[bytes]) -> bool:
-        return lookup(argv[0]) is None or self._release < _NEEDS.get(argv[0], Release.PLAIN)
-
     def _is_local(self, argv: list[bytes]) -> bool:
         """Tell whether a command is kept out of groups, where `LOCAL_NS_MAX` would measure real time."""
-        return argv[0] in _LOCAL or self._is_unknown(argv)
+        return argv[0] in _LOCAL or lookup(argv[0]) is None
 
     def _answer(self, argv: list[bytes]) -> Reply:
         """Answer a command whose handler needs a whole node or `urandom`. Return None for any other."""
         state = self.state
         match argv:
-            case [b"CLUSTER", b"SLOTS"]:
-                return self._members()
             case [b"CLERK", b"HELLO"] if self._replica.queues.shards.refusal is not None:
                 return self._replica.queues.shards.refusal
             case [b"CLERK", b"HELLO"]:

@@ -110,8 +110,6 @@ class SplitWorld(Group):
             plan,
             cluster_id=HOME_ID,
             proxy_only=True,
-            old_ports=(),
-            untagged_ports=(),
             **dict.fromkeys(_OTHER_WORKLOADS, False),
         )
         rng = random.Random(f"shards of {seed}")

@@ -75,8 +75,8 @@ class ClerkClient:
         )
         loop = client_loop(world, rng)
         self._sockets = SimulatedSockets(world, loop, rng, self._core, self._deliver, self._cuts)
-        self._ordered = rng.random() < 0.7 and not world.plan.old_ports
-        """True if the calls must take effect in the order submitted, which needs nodes with heartbeats."""
+        self._ordered = rng.random() < 0.7
+        """True if the calls must take effect in the order submitted."""
         self._done: list[tuple[int, Effect]] = []
         """The writes that have succeeded, each with its position in the order of submission."""
         self._calls: dict[Call, tuple[list[_Step], float]] = {}

@@ -183,13 +183,9 @@ class Cursor:
         self.shard.asked_at = self._context.now
         return True
 
-    def refresh(self, hello: Hello, is_current: bool) -> None:
-        """Learn from the answer. An older node does not name its shard, which may have been left since."""
-        if hello.origin is None:
-            is_own = is_current or self.shard is self.cluster.root
-        else:
-            is_own = not self.cluster.is_foreign(hello.origin)
-        if is_own:
+    def refresh(self, hello: Hello) -> None:
+        """Learn from the answer."""
+        if hello.origin is None or not self.cluster.is_foreign(hello.origin):
             self.cluster.learn(hello, self.shard, True)
 
     # ------------------------------------------------------------------ how attempts end

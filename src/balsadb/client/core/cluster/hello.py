@@ -17,7 +17,7 @@ class Origin(NamedTuple):
     """The id that all shards of its cluster share; empty while the cluster is forming."""
     shard: bytes
     id: bytes = b""
-    """The id of its shard, which a restore or a recovery changes. Nodes of 0.5.0 don't report it."""
+    """The id of its shard, which a restore or a recovery changes."""
     ancestors: frozenset[bytes] = frozenset()
     """The ids that the shard was restored or recovered from."""
     log_start: int = 0
@@ -36,7 +36,7 @@ class ShardRow(NamedTuple):
 
 
 class Hello(NamedTuple):
-    """An older node reports only the first of these."""
+    """A reply to CLERK HELLO. That of a proxy has only a tag."""
 
     members: list[Address]
     """The members of its shard, the leader first."""
@@ -54,20 +54,19 @@ UNKNOWN_NODE: Final = Hello([])
 def read_hello(reply: object) -> Hello:
     """Read a reply to CLERK HELLO. Malformed parts are left out."""
     match reply:
-        case [bytes(tag), members, user, [bytes(family), bytes(shard), list(rows), *_], *rest]:
-            origin = _read_origin(family, shard, rest)
+        case [
+            bytes(tag),
+            members,
+            user,
+            [bytes(family), bytes(shard), list(rows), *_],
+            [bytes(id), list(ids), int(start), *_],
+            *_,
+        ]:
+            origin = Origin(family, shard, id, frozenset([one for one in ids if type(one) is bytes]), start)
             return Hello(read_members(members), tag + b" ", user, origin, _read_rows(rows))
         case [bytes(tag), members, user, *_]:
             return Hello(read_members(members), tag + b" ", user)
     return UNKNOWN_NODE
-
-
-def _read_origin(family: bytes, shard: bytes, rest: object) -> Origin:
-    match rest:
-        case [[bytes(id), list(ids), *more], *_]:
-            start = more[0] if more and type(more[0]) is int else 0
-            return Origin(family, shard, id, frozenset([one for one in ids if type(one) is bytes]), start)
-    return Origin(family, shard)
 
 
 def _read_rows(rows: list[object]) -> list[ShardRow]:

@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from balsadb.client.core.call import Address, Before, Call, Close, Connect, Listener, Probe, Resumption, Send
 from balsadb.client.core.cluster.cursor import Cursor
-from balsadb.client.core.cluster.hello import UNKNOWN_NODE, Hello, read_hello, read_members
-from balsadb.client.core.connection.dialect import Dialect, demands_login, read_rejection
+from balsadb.client.core.cluster.hello import UNKNOWN_NODE, read_hello
+from balsadb.client.core.connection.dialect import Dialect, demands_login, read_rejection, reject_stranger
 from balsadb.client.core.connection.events import (
     Event,
     HandshakeReply,
@@ -30,7 +30,6 @@ from balsadb.client.core.waiting import INTERRUPT, Waiting
 from balsadb.client.protocol.encoding import Kind
 from balsadb.client.protocol.handshake import (
     ASK_FOR_HEARTBEATS,
-    ASK_FOR_MEMBERS,
     ASK_FOR_TAG,
     Handshake,
     is_login,
@@ -118,39 +117,27 @@ class Connection:
     # ------------------------------------------------------------------ the handshake
 
     def begin_handshake(self, handshake: Handshake, asks: list[bytes], last: Resumption | None) -> None:
-        """Send the handshake. `asks` are the commands that an older node may reject."""
-        self.enter(State.NEGOTIATING if handshake.for_older else State.GREETING)
+        """Send the handshake. A server may reject the `asks` after CLERK HELLO, as a proxy does some."""
+        self.enter(State.GREETING)
         self._last = last
         self._optional = asks if last is None or last.is_needed else [*asks, last.command]
-        self._greet(handshake.logins + asks + ([] if handshake.for_older else self._state_of(handshake)))
-
-    def continue_handshake(self, handshake: Handshake) -> bool:
-        """Send the next part of the handshake if that is due, and tell whether all of it has succeeded."""
-        if self.state is State.NEGOTIATING and not self.greetings:
-            self.enter(State.GREETING)
-            self._greet(([] if self.dialect.tag else handshake.for_older) + self._state_of(handshake))
-        return not self.greetings and self.state is not State.CLOSED
+        self._greet(handshake.logins + asks + handshake.state + ([] if last is None else [last.command]))
 
     def logged_in(self, asks: list[bytes]) -> None:
         """Ask the node again, after a call has changed the user of this idle connection."""
-        if self.dialect.tag or self.dialect.needs_login:
-            self.enter(State.CHANGING_USER if self.dialect.tag else State.GREETING)
-            self.dialect.needs_login = False
-            self._optional = asks
-            self._greet(asks)
+        self.enter(State.GREETING if self.dialect.needs_login else State.CHANGING_USER)
+        self.dialect.needs_login = False
+        self._optional = asks
+        self._greet(asks)
 
     def accept(self, history: History) -> None:
         """Note that the node belongs to the client's shard, whose log is `history`."""
         self.history = history
 
-    def _state_of(self, handshake: Handshake) -> list[bytes]:
-        return handshake.state if self._last is None else [*handshake.state, self._last.command]
-
     def _greet(self, commands: list[bytes]) -> None:
-        if commands:
-            self.greetings.extend(commands)
-            self.heard_at = self._context.now
-            self._context.actions.append(Send(self.number, b"".join(commands)))
+        self.greetings.extend(commands)
+        self.heard_at = self._context.now
+        self._context.actions.append(Send(self.number, b"".join(commands)))
 
     def _read_greeting(self, reply: Any) -> HandshakeReply:
         command = self.greetings.popleft()
@@ -160,9 +147,13 @@ class Connection:
             if rejected.error is None or command not in self._optional:
                 return rejected
             self.dialect.needs_login = demands_login(reply)
-            return LoginDemanded() if self.dialect.needs_login else HandshakeReply()
+            if self.dialect.needs_login:
+                return LoginDemanded()
+            return reject_stranger(self.address, reply) if command == ASK_FOR_TAG else HandshakeReply()
         if command == ASK_FOR_TAG:
             self.hello = read_hello(self.decode(reply))
+            if not self.hello.tag:
+                return reject_stranger(self.address, reply)
             self.dialect.tag = self.hello.tag
             self.is_forming = self.hello.origin is not None and not self.hello.origin.family
             return Identified(self.hello)
@@ -183,7 +174,7 @@ class Connection:
                 self.heard_at = context.now
         parts: list[bytes] = []
         if asks_for_members:
-            parts.append(ASK_FOR_TAG if self.dialect.tag else ASK_FOR_MEMBERS)
+            parts.append(ASK_FOR_TAG)
             self.sent.append(None)
         for call in calls:
             parts.append(self._encode(call))  # noqa: PERF401 (a comprehension is slower for one call)
@@ -198,8 +189,6 @@ class Connection:
                 command = command.brief
             elif not (self.dialect.heartbeat or call.first_sent or wait.has_last):
                 call.deadline += command.seconds  # nothing will extend it
-        if command.older is not None and not self.dialect.tag:
-            command = command.older
         if call.first_sent:
             self._context.retries += 1
         else:
@@ -281,7 +270,7 @@ class Connection:
         if error.by_node and demands_login(error):
             return LoggedOut([dialect.read_refusal(call, error) for call in self.take_calls()])
         what = self.sent.popleft()
-        if error.by_node or not dialect.tag:
+        if error.by_node or dialect.needs_login:
             while isinstance(what, Before) and not what.call.command.lead:
                 what = self.sent.popleft()  # a refused SUBSCRIBE gets one error, and no confirmations
         return dialect.read_refusal(what, error) if isinstance(what, Call) else self._read_other(what, error)
@@ -289,8 +278,7 @@ class Connection:
     def _read_other(self, what: Before | None, reply: Any) -> Event | None:
         """Read the reply to the query for the members, or one that is not the last of its call."""
         if what is None:
-            decoded = self.decode(reply)
-            return Members(read_hello(decoded) if self.dialect.tag else Hello(read_members(decoded)))
+            return Members(read_hello(self.decode(reply)))
         call = what.call
         assert call.before is not None
         call.before.append(reply)
@@ -361,11 +349,11 @@ class Connection:
         if call is None or call.done or call.wait is None:
             return inf
         interval = self._context.options.first_wait(call.command)
-        return call.wait.interrupt_at(bool(self.dialect.tag), bool(self.dialect.heartbeat), interval)
+        return call.wait.interrupt_at(bool(self.dialect.heartbeat), interval)
 
     def interrupt(self, wait: Waiting) -> bool:
-        """Unblock that attempt. Return False for an older node, whose connection must be closed instead."""
-        if not self.dialect.tag:
+        """Unblock that attempt. Without heartbeats its node may have vanished, so return False to close."""
+        if not self.dialect.heartbeat:
             return False
         wait.interrupted(self._context.now)
         self._context.actions.append(Send(self.number, INTERRUPT))

@@ -1,4 +1,4 @@
-"""What a node's release can do, and what its errors mean. No other module of the core reads their text.
+"""What a node's errors mean. No other module of the core reads their text.
 
 The handshake asks the node to tag its own errors. Only those can make the core retry or give up anything;
 every other error is a command's reply (rule S11).
@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from balsadb.client.core.call import Call
+from balsadb.client.core.call import Address, Call
 from balsadb.client.core.cluster.hello import ShardRow, read_addresses
 from balsadb.client.core.connection.events import (
     Cause,
@@ -20,15 +20,15 @@ from balsadb.client.core.connection.events import (
     Refusal,
     Rejected,
 )
-from balsadb.client.protocol.error_classes import TEMPORARY, ErrorClass, judge, judge_tagged, may_be_a_refusal
+from balsadb.client.protocol.error_classes import TEMPORARY, judge, judge_tagged
 from balsadb.errors import AuthenticationError, CommandError
 from balsadb.kv.protocol.errors import CROSS_SLOT
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.util.address import format_address
 
 _GOODBYE: Final = b"BYE "
 _POSITION: Final = b"POSITION "
 _REDIRECT: Final = re.compile(rb"ELSEWHERE database (\d{1,2}) is in shard (\S+) at (\S*);")
-_NOT_EXECUTED: Final = frozenset((ErrorClass.ANSWERED, ErrorClass.REFUSED, ErrorClass.NOT_LOGGED_IN))
 
 
 class Dialect:
@@ -38,11 +38,11 @@ class Dialect:
 
     def __init__(self) -> None:
         self.tag = b""
-        """What precedes the node's own errors; empty if it does not tag them."""
+        """What precedes the node's own errors; empty until it has answered CLERK HELLO."""
         self.heartbeat = b""
-        """The text of its heartbeats; empty if it sends none."""
+        """The text of its heartbeats; empty if the client has asked for none."""
         self.needs_login = False
-        """True if it shows neither before a login."""
+        """True if it shows neither before a login. No command runs until then, so all errors are its own."""
 
     @property
     def keeps_order(self) -> bool:
@@ -66,22 +66,13 @@ class Dialect:
     def read_refusal(self, call: Call, error: ErrorReply) -> Refusal:
         """Return what an unwrapped error says about an attempt of a call."""
         text = error.text
-        is_aborted = text.startswith(b"EXECABORT")
-        first = call.early if call.early and (is_aborted or not self.tag) else text
-        may_be_imitated = not self.tag and call.command.runs_script
-        if self.tag:
-            error_class = judge_tagged(ErrorReply(first, error.by_node))
-        else:
-            error_class = _judge_script(first) if may_be_imitated else judge(first)
-        is_by_node = error.by_node or error_class in TEMPORARY or not (self.tag or may_be_imitated)
+        first = call.early if call.early and (self.needs_login or text.startswith(b"EXECABORT")) else text
+        is_by_node = error.by_node or self.needs_login
+        error_class = judge_tagged(ErrorReply(first, is_by_node))
         cause = _cause_of(text) if is_by_node else Cause.OTHER
         refusal = Refusal(call, text, first.decode(errors="replace"), error_class, cause)
-        refusal.is_certain = bool(self.tag)
-        refusal.may_have_run = may_be_imitated and error_class is ErrorClass.EXPIRED
         if cause is Cause.DATABASE_MOVED:
             refusal.redirect = _read_redirect(text)
-        if call.command.is_transaction and not self.tag:
-            refusal.is_inside_multi = error_class in _NOT_EXECUTED and not is_aborted
         return refusal
 
 
@@ -93,17 +84,19 @@ def read_rejection(text: bytes, of_login: bool) -> Rejected:
     return Rejected(reason, AuthenticationError(reason) if of_login else CommandError(reason))
 
 
+def reject_stranger(address: Address, reply: object) -> Rejected:
+    """Return the end of a handshake with a server that does not know CLERK HELLO, such as a Redis."""
+    said = f" ({reply.text[:200].decode(errors='replace').strip()})" if isinstance(reply, ErrorReply) else ""
+    reason = (
+        "ERR this client needs a BalsaDB node, or a BalsaDB proxy of 0.8.0 or later, but "
+        f"{format_address(*address)} does not know CLERK HELLO{said}"
+    )
+    return Rejected(reason, CommandError(reason))
+
+
 def demands_login(error: ErrorReply) -> bool:
     """Tell whether an error says that the connection is not logged in."""
     return error.text.startswith(b"NOAUTH ")
-
-
-def _judge_script(text: bytes) -> ErrorClass:
-    """Classify an untagged error for a script, which may have imitated it, and then has run."""
-    if not may_be_a_refusal(text):
-        return ErrorClass.ANSWERED
-    error_class = judge(text)
-    return ErrorClass.OPEN if error_class is ErrorClass.NOT_APPLIED else error_class
 
 
 def _cause_of(text: bytes) -> Cause:
@@ -115,7 +108,7 @@ def _cause_of(text: bytes) -> Cause:
         return Cause.DATABASE_MOVED
     if text.startswith(b"WRONGPASS"):
         return Cause.WRONG_PASSWORD
-    # Released nodes have no error codes of their own for these two.
+    # These two have no error codes of their own.
     if b"cut off" in text:
         return Cause.CUT_OFF
     return Cause.REMOVED if b"was removed from this cluster" in text else Cause.OTHER

@@ -43,12 +43,6 @@ class Refusal(Event):
         self.cause = cause
         self.redirect: ShardRow | None = None
         """The shard that has the database, if the node has named it."""
-        self.is_certain = False
-        """True if the node tags its own errors, so that no script can have imitated one."""
-        self.may_have_run = False
-        """True if the attempt may have run although `error_class` denies that."""
-        self.is_inside_multi = False
-        """True if the node may still queue the commands that follow."""
 
 
 class LoggedOut(Event):

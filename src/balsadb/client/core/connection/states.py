@@ -12,10 +12,8 @@ class State(Enum):
 
     CONNECTING = "connecting"
     """The frontend establishes the connection."""
-    NEGOTIATING = "negotiating"
-    """A part of the handshake is sent. The rest depends on the node's release, which the replies show."""
     GREETING = "greeting"
-    """All of the handshake is sent."""
+    """The handshake is sent."""
     OPEN = "open"
     """Calls may be sent."""
     CHANGING_USER = "changing its user"
@@ -28,8 +26,7 @@ class State(Enum):
 
 
 TRANSITIONS: Final[Mapping[State, tuple[State, ...]]] = {
-    State.CONNECTING: (State.NEGOTIATING, State.GREETING, State.PROBING, State.CLOSED),
-    State.NEGOTIATING: (State.GREETING, State.PROBING, State.CLOSED),
+    State.CONNECTING: (State.GREETING, State.PROBING, State.CLOSED),
     State.GREETING: (State.OPEN, State.PROBING, State.CLOSED),
     State.OPEN: (State.REFUSED, State.CHANGING_USER, State.GREETING, State.PROBING, State.CLOSED),
     State.CHANGING_USER: (State.OPEN, State.CLOSED),

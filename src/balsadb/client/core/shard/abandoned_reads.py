@@ -65,10 +65,10 @@ class AbandonedReads:
             for call in calls:
                 if call.command.is_long_read:
                     self._queue.fail(call, CommandError(_CLIENT_LEFT))
-        elif connection.dialect.tag and connection.number != self._told:
+        elif connection.number != self._told:
             self._told = connection.number
             notice = Call(_LEAVE, Kind.READ, context.now)
-            notice.done = True  # its reply is ignored: an older node sends an error
+            notice.done = True  # its reply is ignored
             connection.send([notice], False, self._connections.listens)
 
 

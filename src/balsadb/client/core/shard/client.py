@@ -267,20 +267,14 @@ class ShardClient:
             again.append(call)
         if error_class in TEMPORARY:
             self._learn(connection, refusal.cause, refusal.redirect)
-        # At an older node, the retry of a transaction gets its WATCH from the handshake.
-        is_old_retry = call.command.is_transaction and not (refusal.is_certain or call.done)
-        if refusal.is_inside_multi or (is_old_retry and self.connector.handshake.for_older):
-            self.connections.fail(connection, f"a transaction was answered {call.reason}")
         return _FAILS if error_class in TEMPORARY else _SERVES
 
     def _classify(self, connection: Connection, refusal: Refusal) -> ErrorClass:
         """Return what an error means, given what this client knows besides."""
         call = refusal.call
-        if refusal.cause in (Cause.SLOT_MOVED, Cause.CROSS_SLOT):
-            self.connector.ask_for_shards()
         if refusal.cause is Cause.CROSS_SLOT:
             call.is_open = False  # the session has no reply, and no attempt can run from now on
-            if refusal.is_certain and call.command.slot >= NO_SLOT and slots_named(call.command) is None:
+            if call.command.slot >= NO_SLOT and slots_named(call.command) is None:
                 return ErrorClass.ANSWERED  # the router has nothing to learn
         # A node that shows its cluster id only after a login may be foreign, so each server gets an attempt.
         may_be_foreign = refusal.cause is Cause.WRONG_PASSWORD and connection.dialect.needs_login
@@ -315,9 +309,8 @@ class ShardClient:
 
     def _take_members(self, connection: Connection, hello: Hello) -> None:
         self._answering = connection
-        is_current = connection is self.connections.current
-        self.cursor.refresh(hello, is_current)
-        if is_current:
+        self.cursor.refresh(hello)
+        if connection is self.connections.current:
             self.connections.follow_map()
 
     def _take_goodbye(self, connection: Connection, goodbye: Goodbye) -> None:

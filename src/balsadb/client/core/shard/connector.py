@@ -44,7 +44,9 @@ class Connector:
         self._queue = queue
         self._rule = rule
         self._connections = connections
-        self._asks = [] if context.options.heartbeat_timeout is None else [ASK_FOR_TAG, ASK_FOR_HEARTBEATS]
+        self._asks = [ASK_FOR_TAG]
+        if context.options.heartbeat_timeout is not None:
+            self._asks.append(ASK_FOR_HEARTBEATS)
         if context.options.read_leases:
             self._asks.append(ASK_FOR_LEASES)
         self._not_resumed: list[Address] = []  # each time that a server has refused a subscriber's position
@@ -62,11 +64,6 @@ class Connector:
             elif has_logged_in:
                 connection.logged_in(self._all_asks())
 
-    def ask_for_shards(self) -> None:
-        """Let later handshakes tell all shards, even if they ask for no heartbeats."""
-        if ASK_FOR_TAG not in self._asks:
-            self._asks = [ASK_FOR_TAG, *self._asks]
-
     def _all_asks(self) -> list[bytes]:
         may_subscribe = self._connections.listener is not None and ASK_FOR_HEARTBEATS in self._asks
         return [*self._asks, ASK_FOR_POSITIONS] if may_subscribe else self._asks
@@ -78,7 +75,6 @@ class Connector:
         listener = self._connections.listener if connection is self._connections.current else None
         last = None if listener is None else listener.connected(self._context.now)
         connection.begin_handshake(self.handshake, self._all_asks(), last)
-        self._continue(connection)
 
     def take(self, connection: Connection, event: HandshakeReply) -> None:
         """Act on the reply to a command of the handshake."""
@@ -91,7 +87,8 @@ class Connector:
             self.failed(connection, Failure.TEMPORARY, _about(connection, "demands a password"))
         elif isinstance(event, Restored) and listener is not None:
             listener.restored(event.reply)
-        self._continue(connection)
+        if not connection.greetings and connection.state is not State.CLOSED:
+            self._succeeded(connection)
 
     def _admit(self, connection: Connection, hello: Hello) -> None:
         # A subscribed connection can't ask for the members later.
@@ -105,9 +102,7 @@ class Connector:
             if not self.handshake.logins:
                 shard.needs_no_login()
 
-    def _continue(self, connection: Connection) -> None:
-        if not connection.continue_handshake(self.handshake):
-            return
+    def _succeeded(self, connection: Connection) -> None:
         self.was_shut_out = False
         self._not_resumed = []
         self._cursor.reached(connection.address)
@@ -183,10 +178,9 @@ class Connector:
             self.met_tls(connection, is_gone=True)
         else:
             # A proxy or firewall may have cut a working connection, so its server is tried again. A dead one
-            # refuses. One that accepts has dropped a listener, as for reading too slowly. But an older
-            # node also does that without a word when it is cut off.
+            # refuses. One that accepts has dropped a listener, as for reading too slowly.
             has_listened = self._connections.listens and connection.is_open
-            if has_listened and connection.dialect.tag and connection is self._connections.current:
+            if has_listened and connection is self._connections.current:
                 self._closed_by = connection.address
             self.ended(connection, reason, is_gone=True, again=has_served or has_listened)
 

@@ -113,9 +113,9 @@ class RetryRule:
         call = refusal.call
         call.refusal = refusal.text
         call.reason = refusal.reason
-        call.is_open |= refusal.may_have_run
+        call.is_answered = error_class is ErrorClass.ANSWERED
         is_open_write = call.is_open and call.session is not None and call.then is None
-        if is_open_write and refusal.is_certain and error_class is ErrorClass.REFUSED:
+        if is_open_write and error_class is ErrorClass.REFUSED:
             self._use_up_number(call, self._used_up)
             return False
         self._act_on(error_class, call)

@@ -47,7 +47,7 @@ class Placement:
         old = self._handshake
         new = self._main.connector.handshake
         if old.logins != new.logins or old.state != new.settings or old.database != new.database:
-            self._handshake = Handshake(new.logins, new.settings, None, new.database)
+            self._handshake = Handshake(new.logins, new.settings, new.database)
 
     def submit(self, command: Command, deadline: float, owner: Any, ordered: bool, once: bool) -> Call:
         """See `Router.submit`."""
@@ -78,7 +78,6 @@ class Placement:
         if client is None:
             client = self._add_client()
             self._others[database, start] = client
-            client.connector.ask_for_shards()
             client.connections.aim(database, start)
             client.connections.change_shard()
         if client.connector.handshake is not self._handshake:

@@ -29,7 +29,7 @@ _DISABLED: Final = ErrorReply(b"ERR This instance has cluster support disabled")
 
 
 def cluster(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    """CLUSTER. With `--cluster-enabled no` only SLOTS answers, by which the Clerk finds the nodes."""
+    """CLUSTER. With `--cluster-enabled no` only SLOTS answers, by which our tools find the nodes."""
     if len(argv) > 1 and word(argv[1]) != b"SLOTS" and not view.status().cluster_enabled:
         return _DISABLED
     return CLUSTER.run(client, view, argv)
@@ -58,8 +58,8 @@ def slot_ranges(shards: list[Group], with_failed: bool = True) -> Reply:
 
 
 def _slots(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    # Our own clients learn the members here. Those of release 0.4.0 have heartbeats and no tag.
-    return slot_ranges(_groups(client, view), with_failed=bool(client.tag or client.heartbeat))
+    # `balsadb shell` asks through a Clerk, and needs all members.
+    return slot_ranges(_groups(client, view), with_failed=bool(client.tag))
 
 
 def _shards(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

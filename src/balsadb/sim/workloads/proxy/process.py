@@ -54,8 +54,7 @@ class ProxyProcess:
         self._world = world
         self._rng = rng
         timeouts = PATIENT_SECONDS if plan.flawless else TIMEOUT_SECONDS
-        needs_timeout = plan.old_ports or plan.untagged_ports  # or the applications could run no scripts
-        timeout = rng.choice([one for one in timeouts if one < inf or not needs_timeout])
+        timeout = rng.choice(timeouts)
         self.proxy = SimulatedProxy(world, plan, rng, draw_addresses(world, rng), timeout, world.note)
         self._applications: list[Application] = []
         for number in range(FIRST_NUMBER, FIRST_NUMBER + APPLICATIONS):
@@ -109,8 +108,6 @@ class ProxyProcess:
             name = "count"
         else:
             names = [name for name in self._weights if not (is_first and name in _WAITING)]
-            if self.proxy.contract.timeout == inf and (self.plan.old_ports or self.plan.untagged_ports):
-                names.remove("script")  # an older node's errors look the same, so it would be retried forever
             (name,) = self._rng.choices(names, [self._weights[name] for name in names])
         if name == "push" and not self.stopped:
             for one in self._applications:
@@ -145,6 +142,5 @@ class ProxyProcess:
         self.proxy.check_log()
         self.book.open_pops = seen["pop-lost"] + seen["popped unread"]
         self.book.check(self._world.reference, int(self.plan.shards))
-        if not self.plan.old_ports:
-            for one in self._applications:
-                check_applied_order(one.tasks.written, self._world.order.effects(), self.plan.spreads > 0)
+        for one in self._applications:
+            check_applied_order(one.tasks.written, self._world.order.effects(), self.plan.spreads > 0)

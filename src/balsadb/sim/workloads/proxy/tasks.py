@@ -122,8 +122,7 @@ class Tasks:
             self.written += [(key, value)] if value else []
         elif told is Told.OPEN and value:
             self.history.append(Operation(self._number, action, key, value, None, called, None))
-        if not self._plan.old_ports:  # the order of a pipeline needs nodes with heartbeats
-            self._order.answered(action, key, value, reply)
+        self._order.answered(action, key, value, reply)
 
     def transaction(self) -> Task:
         """Append to two keys at once. Some transactions are discarded, or have an unknown command."""
@@ -172,8 +171,6 @@ class Tasks:
         value, text = self.value(), self._rng.choice(IMITATED).text
         (reply,) = yield [[b"EVAL", SCRIPT, b"2", COPY, JOURNAL, value, text]]
         told = _judge(reply, isinstance(reply, ErrorReply) and reply.text == text)
-        if told is Told.DONE and (self._plan.old_ports or self._plan.untagged_ports):
-            told = Told.OPEN  # an older node may have said that itself
         self._book.journaled[value] = told
         return _result(told)
 
