@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import hashlib
 import random
-import re
 
 import pytest
 from hypothesis import example, given, settings
@@ -228,22 +226,6 @@ def test_restarts_count_only_until_the_scan_leaves_their_prefix(slot):
         cursor = Cursors().cursor(position, slot, cursor)
     with pytest.raises(CommandFailed):
         Cursors().cursor(b"b", slot, cursor)
-
-
-def cursor_of_0_1_0(position: bytes) -> int:
-    """Return what version 0.1.0 gives out."""
-    prefix = int.from_bytes(position[:3].ljust(3, b"\0"), "big")
-    hashed = int.from_bytes(hashlib.blake2b(position, digest_size=8).digest(), "big")
-    return (prefix << 39 | hashed % (1 << 39)) or 1
-
-
-@given(st.binary(max_size=6))
-@example(b"\0\0\0\0\0\0\0\x07")
-@example(b"user:00010:profile")
-def test_a_cursor_of_an_older_node_goes_on_before_it_and_close(position):
-    went_on = Cursors().position(cursor_of_0_1_0(position))
-    if not re.match(rb"\0[\0-?]|\0?\Z", position):
-        assert went_on == position[:3].rstrip(b"\0")
 
 
 def test_two_positions_never_share_a_cursor(monkeypatch):

@@ -22,9 +22,6 @@ A node of 0.7.0 reads no prefix from these that sorts after the position.
 
 Cursors that have already been used are evicted first. So even a long scan needs only one table entry, and
 does not evict the cursors of other scans, which would then repeat keys.
-
-BalsaDB 0.1.0 issues a 24-bit prefix and a 39-bit hash without the leading 1. Its cursors are recognized by
-their magnitude, except for positions that start with a zero byte followed by a byte below 64.
 """
 
 from __future__ import annotations
@@ -56,7 +53,6 @@ _HASH_BITS: Final = 28
 _RESTART_BITS: Final = 3
 _DROPPED_BITS: Final = 4
 """The bits of the prefix for which a cursor with restarts has no room."""
-_FORMER_HASH_BITS: Final = 39
 _SLOT_HASH_BITS: Final = CURSOR_SLOT_SHIFT - 8
 
 
@@ -82,9 +78,7 @@ def _unpack(cursor: int) -> tuple[int, int, int]:
         prefix, width = (cursor >> _SLOT_HASH_BITS) % 256 << 16, 1 << 16
         restarts = 0 if cursor % 2 else (cursor >> 1) % (1 << _RESTART_BITS)
     else:
-        prefix = (cursor >> (_HASH_BITS if cursor < 2 * _MARK else _FORMER_HASH_BITS)) % (
-            1 << 8 * _PREFIX_BYTES
-        )
+        prefix = (cursor >> _HASH_BITS) % (1 << 8 * _PREFIX_BYTES)
     return prefix, prefix + width, restarts
 
 
