@@ -9,6 +9,7 @@ from inspect import signature
 from typing import get_args
 
 import pytest
+import typer
 from fake_node import FakeNode
 
 from balsadb.cli.failing import sentences
@@ -73,23 +74,29 @@ def test_the_help_of_serve_begins_with_a_dozen_flags_and_has_each_flag_in_one_gr
     )
 
 
-NEVER_BY_ACCIDENT = {
-    "backup": {"--without"},
-    "export": {"--without"},
-    "restore": {"--without", "--force"},
-    "recover": {"--confirm", "--force"},
-}
+OF_CONNECTIONS = {"--servers", "--from", "--db", "--user", "--password-file", "--certs"}
+OF_CONNECTIONS |= {"--tls-ca", "--tls-cert", "--tls-key"}
+OF_THE_RESTORED_NODE = {"--config", "--id", "--name", "--cluster", "--data-dir"}
+"""These are settings of `serve`, and `restore` reads the same variables."""
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("command", COMMANDS)
-def test_every_flag_is_also_a_variable_but_for_those_that_must_be_typed(run, command):
-    _, out, _ = run(*command.split(), "--help")
-    words = " ".join(out.split())
-    for flag in set(re.findall(r"(?<= )--[a-z][a-z-]*", words)) - {"--help"}:
-        if flag in re.split("Options:|Common options:", words, maxsplit=1)[1]:
-            typed = flag in NEVER_BY_ACCIDENT.get(command, ())
-            assert (f"BALSADB_{flag[2:].upper().replace('-', '_')}" in words) is not typed, flag
+def flags_with_variables(command, name=""):
+    """Yield each command's name with each of its flags, and whether that has a variable."""
+    for parameter in command.params:
+        if parameter.param_type_name == "option":
+            yield name, max(parameter.opts, key=len), parameter.envvar is not None
+    for word, below in getattr(command, "commands", {}).items():
+        yield from flags_with_variables(below, f"{name} {word}".strip())
+
+
+def test_only_settings_and_connections_have_variables():
+    flags = list(flags_with_variables(typer.main.get_command(app)))
+    assert ("backup", "--verify", False) in flags
+    for name, flag, has_variable in flags:
+        if name in ("serve", "proxy") or (name == "restore" and flag in OF_THE_RESTORED_NODE):
+            assert has_variable, (name, flag)
+        elif flag != "--timeout":  # that of a long operation, such as a split, has none
+            assert has_variable == (flag.replace("--source-", "--") in OF_CONNECTIONS), (name, flag)
 
 
 def test_a_variable_means_the_same_to_all_commands_that_read_it():

@@ -64,7 +64,7 @@ def test_the_proxy_of_the_last_release_works_with_todays_node(tmp_path):
                 assert proxied.ask_all("MULTI", "SET done yes", "EXEC")[-1] == reply
         with (
             Redis("127.0.0.1", proxy.port) as client,
-            pytest.raises(redis.ResponseError, match="proxy of 0.8.0"),
+            pytest.raises(redis.ResponseError, match="or a BalsaDB proxy of"),
         ):
             client.ping()
 

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from balsadb import BlockingClerk
 from balsadb.testing import LocalCluster
 from certificates import certificates, client_tls, server_settings
 from kit.waiting import until
@@ -51,15 +49,3 @@ def test_a_node_gives_its_open_connections_oldest_first(tmp_path):
             await until(lambda: not node.clients())
 
     asyncio.run(play())
-
-
-@pytest.mark.slow
-def test_inspect_reads_its_variable_of_the_first_release_and_not_that_of_bench():
-    with LocalCluster(1) as cluster:
-        with BlockingClerk(cluster.servers) as clerk:
-            clerk.put("greeting", "hello")
-        cluster.stop()
-        line = [sys.executable, "-m", "balsadb", "inspect", cluster.nodes[1].data_dir]
-        for value, prints_keys in ("true", True), ("100000", False):
-            text = subprocess.check_output(line, env=os.environ | {"BALSADB_KEYS": value}, text=True)
-            assert (text == "greeting\n") == prints_keys

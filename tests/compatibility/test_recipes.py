@@ -1,4 +1,4 @@
-"""Clients of the last release and of today share locks, semaphores, elections, queues, barriers and rate limits."""
+"""Clients of the last release and of today share leases, queues, barriers and rate limits."""
 
 from __future__ import annotations
 

@@ -95,7 +95,7 @@ class Operator:
             (programs / name).write_text(f"#!/bin/sh\n{script}\n")
             (programs / name).chmod(0o755)
         path = f"{programs}{os.pathsep}{CLEAN['PATH']}"
-        return CLEAN | {"PATH": path, "BALSADB_SECONDS": BENCH_SECONDS, "HOME": str(self._directory / DESK)}
+        return CLEAN | {"PATH": path, "HOME": str(self._directory / DESK)}
 
     @staticmethod
     def _settings(name: str) -> str:

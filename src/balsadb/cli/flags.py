@@ -58,7 +58,7 @@ Without = Annotated[
         metavar="SHARD", help="Do without the keys of this shard. May be repeated.", show_default=False
     ),
 ]
-Json = Annotated[bool, typer.Option("--json", envvar="BALSADB_JSON", help="Print JSON.")]
+Json = Annotated[bool, typer.Option("--json", help="Print JSON.")]
 
 
 def option(setting: Setting) -> Any:

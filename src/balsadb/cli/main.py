@@ -1,13 +1,12 @@
 """The commands of `balsadb` and their flags.
 
-Flags can also be set by environment variables, such as BALSADB_BASE_PORT for `--base-port`. A variable means
-the same to every command that reads it. Each command imports its implementation only when it runs.
+Only the settings of `serve` and `proxy`, and the flags that say how to connect, have environment variables.
+So an exported one never chooses an action. Each command imports its implementation only when it runs.
 """
 
 from __future__ import annotations
 
 import copy
-import os
 import sys
 from typing import Annotated
 
@@ -99,24 +98,16 @@ def balsadb(
 @app.command()
 def demo(
     nodes: Annotated[
-        int | None,
-        typer.Option(metavar="N", min=1, envvar="BALSADB_NODES", help="How many servers.  [default: 3]"),
+        int | None, typer.Option(metavar="N", min=1, help="How many servers.  [default: 3]")
     ] = None,
     directory: Annotated[
         str | None,
-        typer.Option(
-            "--dir",
-            metavar="DIR",
-            envvar="BALSADB_DIR",
-            help="Keep the data here, or use what is here again.",
-        ),
+        typer.Option("--dir", metavar="DIR", help="Keep the data here, or use what is here again."),
     ] = None,
     base_port: Annotated[
         int | None,
         typer.Option(
-            metavar="PORT",
-            envvar="BALSADB_BASE_PORT",
-            help="First client port; peers are 1000 above, HTTP 2000.  [default: 7001]",
+            metavar="PORT", help="First client port; peers are 1000 above, HTTP 2000.  [default: 7001]"
         ),
     ] = None,
     shards: Annotated[
@@ -125,7 +116,6 @@ def demo(
             metavar="N",
             min=1,
             max=16,
-            envvar="BALSADB_SHARDS",
             help="Give each of the databases 1 to N-1 as many servers of its own.  [default: 1]",
         ),
     ] = None,
@@ -162,10 +152,7 @@ def shell(
         ),
     ] = None,
     errors: Annotated[
-        bool,
-        typer.Option(
-            "-e", "--errors", envvar="BALSADB_ERRORS", help="End with status 1 when a command has failed."
-        ),
+        bool, typer.Option("-e", "--errors", help="End with status 1 when a command has failed.")
     ] = False,
     timeout: Seconds = 10.0,
 ) -> None:
@@ -258,9 +245,7 @@ def status(
     contact: Contact,
     timeout: Seconds = 2.0,
     as_json: Json = False,
-    watch: Annotated[
-        bool, typer.Option("--watch", envvar="BALSADB_WATCH", help="Show it again every second.")
-    ] = False,
+    watch: Annotated[bool, typer.Option("--watch", help="Show it again every second.")] = False,
 ) -> None:
     """Show every server's role, term and replication progress.
 
@@ -320,9 +305,7 @@ def backup(
     contact: Contact,
     source: HttpPorts = None,
     timeout: Silence = 90.0,
-    verify: Annotated[
-        bool, typer.Option("--verify", envvar="BALSADB_VERIFY", help="Check a file that is there, instead.")
-    ] = False,
+    verify: Annotated[bool, typer.Option("--verify", help="Check a file that is there, instead.")] = False,
     without: Without = None,
     as_json: Json = False,
 ) -> None:
@@ -383,26 +366,20 @@ def restore(
         str | None,
         typer.Option(
             metavar="TIME",
-            envvar="BALSADB_AT",
             help="As 2026-12-21T16:05 in UTC: the newest backup up to then, or that moment of a node's data.",
         ),
     ] = None,
     only_list: Annotated[
-        bool, typer.Option("--list", envvar="BALSADB_LIST", help="Show a directory's backups, and no more.")
+        bool, typer.Option("--list", help="Show a directory's backups, and no more.")
     ] = False,
     one_shard: Annotated[
-        bool,
-        typer.Option(
-            "--one-shard", envvar="BALSADB_ONE_SHARD", help="Accept that a node's data lacks other shards."
-        ),
+        bool, typer.Option("--one-shard", help="Accept that a node's data lacks other shards.")
     ] = False,
     without: Without = None,
     save: Annotated[
         str | None,
         typer.Option(
-            metavar="FILE",
-            envvar="BALSADB_SAVE",
-            help="Also write the directories' data as a backup, for the other nodes.",
+            metavar="FILE", help="Also write the directories' data as a backup, for the other nodes."
         ),
     ] = None,
     force: Annotated[
@@ -453,20 +430,11 @@ app.command()(bench)
 @app.command()
 def inspect(
     directory: Annotated[str, typer.Argument(metavar="DIR", show_default=False)],
-    keys: Annotated[
-        # This flag's variable is not BALSADB_KEYS, because `balsadb bench` uses that for its number of keys.
-        bool,
-        typer.Option("--keys", envvar="BALSADB_KEYS_PRINTED", help="Print the keys, one on each line."),
-    ] = False,
-    prefix: Annotated[
-        str, typer.Option(metavar="TEXT", envvar="BALSADB_PREFIX", help="Only keys that begin with this.")
-    ] = "",
-    get: Annotated[
-        str | None, typer.Option(metavar="KEY", envvar="BALSADB_GET", help="Print the value of a key.")
-    ] = None,
+    keys: Annotated[bool, typer.Option("--keys", help="Print the keys, one on each line.")] = False,
+    prefix: Annotated[str, typer.Option(metavar="TEXT", help="Only keys that begin with this.")] = "",
+    get: Annotated[str | None, typer.Option(metavar="KEY", help="Print the value of a key.")] = None,
     types: Annotated[
-        bool,
-        typer.Option("--types", envvar="BALSADB_TYPES", help="Count keys, elements and bytes of each type."),
+        bool, typer.Option("--types", help="Count keys, elements and bytes of each type.")
     ] = False,
     db: Annotated[
         int | None,
@@ -479,9 +447,7 @@ def inspect(
         ),
     ] = None,
     as_json: Json = False,
-    check: Annotated[
-        bool, typer.Option("--check", envvar="BALSADB_CHECK", help="Read all data, and name damaged keys.")
-    ] = False,
+    check: Annotated[bool, typer.Option("--check", help="Read all data, and name damaged keys.")] = False,
 ) -> None:
     """Show a data directory's identity, log, state and any damage. Read-only, so the node may be running.
 
@@ -498,9 +464,6 @@ def inspect(
     """
     from balsadb.cli import inspect as commands
 
-    # Version 0.1.0 read `--keys` from BALSADB_KEYS, so still accept a true value there. Other values are key
-    # counts for `balsadb bench`.
-    keys = keys or os.environ.get("BALSADB_KEYS", "").strip().lower() in ("1", "true", "t", "yes", "y", "on")
     if check:
         sound = commands.check(directory, as_json)
     elif get is not None:
@@ -520,55 +483,27 @@ def inspect(
 @app.command()
 def sim(
     seed: Annotated[
-        int | None,
-        typer.Option(metavar="N", envvar="BALSADB_SEED", min=0, help="Run this seed, or many from it on."),
+        int | None, typer.Option(metavar="N", min=0, help="Run this seed, or many from it on.")
     ] = None,
-    runs: Annotated[
-        int | None, typer.Option(metavar="N", envvar="BALSADB_RUNS", min=1, help="Run this many seeds.")
-    ] = None,
+    runs: Annotated[int | None, typer.Option(metavar="N", min=1, help="Run this many seeds.")] = None,
     minutes: Annotated[
-        float | None,
-        typer.Option(metavar="MINUTES", envvar="BALSADB_MINUTES", min=0.01, help="Run seeds for this long."),
+        float | None, typer.Option(metavar="MINUTES", min=0.01, help="Run seeds for this long.")
     ] = None,
-    trace: Annotated[
-        bool, typer.Option("--trace", envvar="BALSADB_TRACE", help="Print every event of the seed.")
-    ] = False,
+    trace: Annotated[bool, typer.Option("--trace", help="Print every event of the seed.")] = False,
     jobs: Annotated[
-        int | None,
-        typer.Option(
-            metavar="N", envvar="BALSADB_JOBS", min=1, help="Processes to use.  [default: one per CPU]"
-        ),
+        int | None, typer.Option(metavar="N", min=1, help="Processes to use.  [default: one per CPU]")
     ] = None,
-    proxy: Annotated[
-        bool, typer.Option("--proxy", envvar="BALSADB_PROXY", help="Run only the proxy and its clients.")
-    ] = False,
-    leases: Annotated[
-        bool, typer.Option("--leases", envvar="BALSADB_LEASES", help="Turn read leases on in every run.")
-    ] = False,
-    splits: Annotated[
-        bool, typer.Option("--splits", envvar="BALSADB_SPLITS", help="Split a database off in every run.")
-    ] = False,
-    spreads: Annotated[
-        bool, typer.Option("--spreads", envvar="BALSADB_SPREADS", help="Spread a database in every run.")
-    ] = False,
-    searches: Annotated[
-        bool,
-        typer.Option("--searches", envvar="BALSADB_SEARCHES", help="Compare searches with a model."),
-    ] = False,
+    proxy: Annotated[bool, typer.Option("--proxy", help="Run only the proxy and its clients.")] = False,
+    leases: Annotated[bool, typer.Option("--leases", help="Turn read leases on in every run.")] = False,
+    splits: Annotated[bool, typer.Option("--splits", help="Split a database off in every run.")] = False,
+    spreads: Annotated[bool, typer.Option("--spreads", help="Spread a database in every run.")] = False,
+    searches: Annotated[bool, typer.Option("--searches", help="Compare searches with a model.")] = False,
     outages: Annotated[
-        bool,
-        typer.Option(
-            "--outages", envvar="BALSADB_OUTAGES", help="Run long outages, foreign clusters and restores."
-        ),
+        bool, typer.Option("--outages", help="Run long outages, foreign clusters and restores.")
     ] = False,
-    losses: Annotated[
-        bool, typer.Option("--losses", envvar="BALSADB_LOSSES", help="Abandon a lost shard in every run.")
-    ] = False,
+    losses: Annotated[bool, typer.Option("--losses", help="Abandon a lost shard in every run.")] = False,
     length: Annotated[
-        int,
-        typer.Option(
-            metavar="N", envvar="BALSADB_LENGTH", min=1, max=100, help="Make each run N times as long."
-        ),
+        int, typer.Option(metavar="N", min=1, max=100, help="Make each run N times as long.")
     ] = 1,
 ) -> None:
     """Run simulated clusters with injected faults, and check their safety and liveness.

@@ -22,31 +22,19 @@ from balsadb.util.printable import say
 def import_(
     source: Annotated[str, typer.Argument(metavar="URL|FILE", show_default=False)],
     contact: Contact,
-    follow: Annotated[
-        bool, typer.Option("--follow", envvar="BALSADB_FOLLOW", help="Copy what changes, until Ctrl-C.")
-    ] = False,
+    follow: Annotated[bool, typer.Option("--follow", help="Copy what changes, until Ctrl-C.")] = False,
     resume: Annotated[
         bool,
-        typer.Option(
-            "--continue",
-            envvar="BALSADB_CONTINUE",
-            help="Make databases that have keys the same as those of the source.",
-        ),
+        typer.Option("--continue", help="Make databases that have keys the same as those of the source."),
     ] = False,
     from_db: Annotated[
         int | None,
-        typer.Option(
-            metavar="N",
-            envvar="BALSADB_FROM_DB",
-            min=0,
-            help="Only this database.  [default: that of the URL, or all]",
-        ),
+        typer.Option(metavar="N", min=0, help="Only this database.  [default: that of the URL, or all]"),
     ] = None,
     to_db: Annotated[
         int | None,
         typer.Option(
             metavar="N",
-            envvar="BALSADB_TO_DB",
             min=0,
             max=15,
             help="Where it goes.  [default: that of the servers' URL, or the same number]",
@@ -125,7 +113,6 @@ def export(
         typer.Option(
             "--for",
             metavar="SERVER",
-            envvar="BALSADB_FOR",
             help="The server that is to load the file, such as redis-6.2, redis-8.8 or valkey-9.1.",
         ),
     ] = None,

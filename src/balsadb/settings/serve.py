@@ -195,7 +195,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
             "NAME,NAME,...",
             "Also run a node of each of these shards, at the next ports or at NAME=PORT.",
             parse_shards,
-            variable_suffix="_LIST",  # `balsadb demo` reads a count from BALSADB_SHARDS
+            variable_suffix="_LIST",
         ),
     ] = {}
     """The client port of each, or 0 to let the service choose."""

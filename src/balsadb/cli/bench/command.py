@@ -19,32 +19,19 @@ def bench(
         list[str] | None,
         typer.Option(
             metavar="set|get|append|incr|mixed",
-            envvar="BALSADB_OPERATION",
             help="What to do; several, one after the other, by repeating it. mixed is half set, half get.  "
             "[default: set, get]",
         ),
     ] = None,
-    clients: Annotated[
-        int,
-        typer.Option(metavar="N", min=1, max=10_000, envvar="BALSADB_CLIENTS", help="How many connections."),
-    ] = 64,
+    clients: Annotated[int, typer.Option(metavar="N", min=1, max=10_000, help="How many connections.")] = 64,
     pipeline: Annotated[
-        int,
-        typer.Option(
-            metavar="N", min=1, max=4096, envvar="BALSADB_PIPELINE", help="Commands that each has in flight."
-        ),
+        int, typer.Option(metavar="N", min=1, max=4096, help="Commands that each has in flight.")
     ] = 1,
     seconds: Annotated[
-        float,
-        typer.Option(
-            metavar="SECONDS", min=0.1, envvar="BALSADB_SECONDS", help="How long to measure each operation."
-        ),
+        float, typer.Option(metavar="SECONDS", min=0.1, help="How long to measure each operation.")
     ] = 10.0,
     keys: Annotated[
-        int,
-        typer.Option(
-            metavar="N", min=1, max=10**9, envvar="BALSADB_KEYS", help="Number of keys, chosen uniformly."
-        ),
+        int, typer.Option(metavar="N", min=1, max=10**9, help="Number of keys, chosen uniformly.")
     ] = 10_000,
     value_bytes: Annotated[
         int,
@@ -52,29 +39,18 @@ def bench(
             metavar="BYTES",
             min=0,
             max=8 * 1024 * 1024,
-            envvar="BALSADB_VALUE_BYTES",
             help="Random bytes of what set writes and append appends.",
         ),
     ] = 256,
     leader: Annotated[
-        bool,
-        typer.Option("--leader", envvar="BALSADB_LEADER", help="All clients at the leader, as by default."),
+        bool, typer.Option("--leader", help="All clients at the leader, as by default.")
     ] = False,
-    spread: Annotated[
-        bool, typer.Option("--spread", envvar="BALSADB_SPREAD", help="Spread clients over all servers.")
-    ] = False,
+    spread: Annotated[bool, typer.Option("--spread", help="Spread clients over all servers.")] = False,
     rate: Annotated[
         float | None,
-        typer.Option(
-            min=0.001,
-            metavar="N",
-            envvar="BALSADB_RATE",
-            help="Begin N operations a second, whatever the servers do.",
-        ),
+        typer.Option(min=0.001, metavar="N", help="Begin N operations a second, whatever the servers do."),
     ] = None,
-    keep: Annotated[
-        bool, typer.Option("--keep", envvar="BALSADB_KEEP", help="Do not remove the keys at the end.")
-    ] = False,
+    keep: Annotated[bool, typer.Option("--keep", help="Do not remove the keys at the end.")] = False,
     as_json: Json = False,
 ) -> None:
     """Benchmark a running cluster, and print its throughput and latency.

@@ -20,10 +20,7 @@ app = typer.Typer(no_args_is_help=True, help="Make and renew the certificates of
 
 DAYS = 825
 Root = Annotated[Path, typer.Argument(metavar="DIR", show_default=False)]
-Days = Annotated[
-    int,
-    typer.Option(metavar="DAYS", envvar="BALSADB_DAYS", min=1, max=3_650, help="How long they are valid."),
-]
+Days = Annotated[int, typer.Option(metavar="DAYS", min=1, max=3_650, help="How long they are valid.")]
 
 
 def _tree(root: Path) -> Tree:
@@ -43,15 +40,11 @@ def _say_node(directory: Path, node: str) -> None:
 def init(
     root: Root,
     nodes: Annotated[list[str], typer.Argument(metavar="HOST[,HOST]...", show_default=False)],
-    password: Annotated[
-        bool,
-        typer.Option(envvar="BALSADB_WITH_PASSWORD", help="Without one, every client needs a certificate."),
-    ] = True,
+    password: Annotated[bool, typer.Option(help="Without one, every client needs a certificate.")] = True,
     any_id: Annotated[
         bool,
         typer.Option(
             "--any-id/--fixed-ids",
-            envvar="BALSADB_ANY_ID",
             help="Valid for any node id, as --name needs; or only for the ids 1, 2, 3 in this order.",
         ),
     ] = True,
@@ -87,7 +80,6 @@ def add(
         int | None,
         typer.Option(
             metavar="ID",
-            envvar="BALSADB_ID",
             min=1,
             help="Make it valid only for this id.  [default: any id; the next one after init --fixed-ids]",
         ),
