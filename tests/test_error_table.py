@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from balsadb.client.protocol.error_classes import ErrorClass, judge
+from balsadb.kv.protocol.errors import SEQUENCE_REUSED
 from client.core.test_session import SessionPlay
 from error_texts import HOLE, documented_errors, sent_errors, texts_of
 
@@ -114,7 +115,11 @@ def what_is_done_after(text, after_an_open_one):
     if after_an_open_one:
         play.lost()
         play.sends()
-    play.reply(b"-%b\r\n" % filled(text))
+    error_class = judge(filled(text))
+    play.reply(b"-%b%b\r\n" % (b"" if error_class is ErrorClass.ANSWERED else b"tag ", filled(text)))
+    if error_class is ErrorClass.REFUSED and after_an_open_one:
+        assert play.sends() == ["ONCE id 1 1 OBJECT HELP"]
+        play.reply(b"-tag %b\r\n" % SEQUENCE_REUSED.text)  # the earlier attempt has run
     if call.done:
         return type(call.error).__name__
     play.wait(1.0)  # both servers have failed, so it pauses

@@ -95,7 +95,7 @@ def test_only_settings_and_connections_have_variables():
     for name, flag, has_variable in flags:
         if name in ("serve", "proxy") or (name == "restore" and flag in OF_THE_RESTORED_NODE):
             assert has_variable, (name, flag)
-        elif flag != "--timeout":  # that of a long operation, such as a split, has none
+        elif flag not in ("--timeout", "--from"):  # for some commands, these are not about connections
             assert has_variable == (flag.replace("--source-", "--") in OF_CONNECTIONS), (name, flag)
 
 

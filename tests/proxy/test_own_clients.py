@@ -34,7 +34,7 @@ def test_no_command_overtakes_a_write_that_has_failed():
     program, tagged = greeted(proxy)
     proxy.node.is_down = True
     reply = program.ask("ONCE id 1 1 SET a 1", "ONCE id 2 1 SET b 2", seconds=3 * TIMEOUT)
-    assert reply.startswith(tagged + b"CLUSTERDOWN")
+    assert reply.startswith(tagged + b"LOADING")
     assert (reply.count(b"\r\n"), program.is_connected) == (1, False)
 
 

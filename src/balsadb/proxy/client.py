@@ -106,7 +106,7 @@ class ProxyClient:
         policy.now = now
         if policy.answered_at >= self._sent_at or not self.connection.replies.due:
             self._sent_at = now
-        if policy.is_as_node and self._parser.at_boundary and not data.strip(b"\n"):
+        if policy.as_node is not None and self._parser.at_boundary and not data.strip(b"\n"):
             self._interrupt()
         size = len(data)
         if self._input or size > _PIECE_BYTES or len(self.connection.queued) > NEAR_COMMANDS:

@@ -62,7 +62,6 @@ class ClientPolicy(Policy):
     def __init__(self, clients: Clients, core: Router, settings: ConnectionState, owner: Any) -> None:
         super().__init__(core, clients.upstreams.timeout, owner)
         self.edited = TELL_ROLE
-        self.outlives_kill = False
         self.state: State = OPEN
         self.is_worker = clients.for_workers
         self.answered_at = 0.0
@@ -131,6 +130,16 @@ class ClientPolicy(Policy):
 
     # ------------------------------------------------------------------ `Policy`
 
+    @property
+    def outlives_kill(self) -> bool:
+        """False: the client is disconnected, as by a node."""
+        return False
+
+    @property
+    def is_as_node(self) -> bool:
+        """Whether the client has sent CLERK HELLO."""
+        return self.as_node is not None
+
     def submit(self, command: Command, once: bool = False) -> Call:
         """Send a command on the client's own connection, unless it is a resend."""
         if self._new is not None and self._is_resend(self._new, command):
@@ -168,7 +177,6 @@ class ClientPolicy(Policy):
         """Answer one of our own clients."""
         if self.as_node is None and argv == [b"CLERK", b"HELLO"]:
             self.as_node = AsNode()
-            self.is_as_node = True
         return b"" if self.as_node is None else self.as_node.run(argv)
 
     def note_state(self) -> None:

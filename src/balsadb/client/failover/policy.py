@@ -38,11 +38,17 @@ class Policy:
         """Whether a lone quick command is offered to `share`."""
         self.edited: frozenset[bytes] = frozenset()
         """The names of the reads whose replies must pass `answer`."""
-        self.outlives_kill = True
-        """Whether a caller that awaits no messages stays connected after CLIENT KILL."""
-        self.is_as_node = False
-        """Whether the caller is itself one of our clients, and gets the replies that a node gives those."""
         self._waits_for_room = waits_for_room
+
+    @property
+    def outlives_kill(self) -> bool:
+        """Whether a caller that awaits no messages stays connected after CLIENT KILL."""
+        return True
+
+    @property
+    def is_as_node(self) -> bool:
+        """Whether the caller is itself one of our clients, and gets the replies that a node gives those."""
+        return False
 
     def submit(self, command: Command, once: bool = False) -> Call:
         """Send a command. With `once` even a read runs in the session."""
