@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class Parameters(NamedTuple):
-    """What stands between the parentheses of a line. A parameter without a name has its place as one."""
+    """What stands between the parentheses of a line."""
 
     positional: list[str]
     named: set[str]
@@ -31,7 +31,7 @@ def parse(text: str) -> Parameters:
     for place, word in enumerate(words):
         if word == "/" or place in stars:
             continue
-        name = str(place) if place < unnamed else word.removesuffix("=")
+        name = word.removesuffix("=")
         if not stars or place < stars[0]:
             found.positional.append(name)
         if place >= unnamed:
@@ -43,16 +43,11 @@ def parse(text: str) -> Parameters:
 
 def serves(old: Parameters, new: Parameters) -> bool:
     """Tell whether every call that fitted the old parameters fits the new ones, and means the same."""
-    if old.more_positional > new.more_positional or old.more_named > new.more_named or old.named - new.named:
+    if old.more_positional > new.more_positional or old.more_named > new.more_named:
         return False
-    if len(new.positional) < len(old.positional) and not new.more_positional:
-        return False
-    now = dict(zip(old.positional, new.positional, strict=False))
-    if any(now.get(name) != name for name in old.positional if name in old.named):
-        return False
-    if old.more_positional and set(new.positional[len(old.positional) :]) & new.named:
-        return False  # it would take the first of the others
-    return new.required <= {now.get(name, name) for name in old.required}
+    # A further positional parameter would take the first of `*others`.
+    positional = new.positional if old.more_positional else new.positional[: len(old.positional)]
+    return positional == old.positional and old.named <= new.named and new.required <= old.required
 
 
 def breaks(earlier: Iterable[str], later: Iterable[str]) -> list[str]:

@@ -1,4 +1,6 @@
-"""Lists the public interface of whichever `balsadb` is importable, as sorted lines (docs/compatibility.md).
+"""Lists the interface of whichever `balsadb` is importable, as sorted lines (docs/compatibility.md).
+
+As a program, it prints those that the manual beside that package names:
 
     python tests/compatibility/surface.py > tests/compatibility/surfaces/VERSION.txt
 
@@ -20,7 +22,6 @@ import sys
 import tempfile
 import urllib.request
 from collections.abc import Iterator
-from importlib.util import find_spec
 from pathlib import Path
 from unittest import mock
 
@@ -35,23 +36,20 @@ from balsadb.server.config import SETTINGS, make_config
 from balsadb.testing import LocalCluster
 
 PACKAGE = Path(balsadb.__file__).parent
-MODULES = (
-    "balsadb",
-    "balsadb.client",
-    "balsadb.errors",
-    "balsadb.testing",
-    "balsadb.redis",
-    "balsadb.redis.asyncio",
-)
-RETURNED = {
-    "Batch": "balsadb.client",
-    "Change": "balsadb.client",
-    "ClientState": "balsadb.server",
-    "NodeStatus": "balsadb.server",
+MODULES = "balsadb", "balsadb.errors", "balsadb.testing", "balsadb.redis", "balsadb.redis.asyncio"
+RETURNED = "Batch", "Change"
+"""Classes that programs get from a Clerk's methods and never import."""
+RECIPES = "Admission", "Barrier", "Election", "Job", "Lock", "RateLimit", "Semaphore", "WorkQueue"
+"""The manual names their members, and the methods that return them."""
+PLUGINS = {
+    "balsadb.django": "Cache",
+    "balsadb.django.sessions": "SessionStore",
+    "balsadb.redis.celery": "Backend",
+    "balsadb.redis.kombu": "Transport",
 }
-"""Classes that programs get from methods and never import, with the package in which each is somewhere."""
-PLUGINS = {"redis/celery.py": "Backend", "redis/kombu.py": "Transport"}
-"""Classes that settings name. They are not imported here, because that takes Celery."""
+"""Modules with the class that settings name. Importing them would take other packages."""
+BY_NAME = "balsadb.ClerkOptions", "balsadb.ServeConfig"
+"""Classes whose fields are given by name, so that their order does not count."""
 PROTOCOLS = {f"__{name}__" for name in ("aenter", "aexit", "aiter", "enter", "exit", "iter", "len")}
 
 
@@ -60,24 +58,50 @@ def lines() -> list[str]:
     return sorted({*python(), *command_line(), *settings(), *commands(), *asyncio.run(http())})
 
 
+def named(lines: list[str], root: Path) -> list[str]:
+    """Return the lines whose names are written as code in the manual of a checkout."""
+    manual = "\n".join(page.read_text("utf-8") for page in [root / "README.md", *root.glob("docs/*.md")])
+    code = " ".join(re.findall(r"(?s)```.*?```|`[^`]+`", manual))
+    words = {
+        *re.findall(r"\w+", code),
+        *re.findall(r"\w+", code.replace("-", "_")),
+        *re.findall(r"-[\w-]+", code),
+    }
+    # The manual says that the Clerk's methods are those of redis-py.
+    words |= {name for name in dir(balsadb.Clerk) if name.partition("_")[0].upper().encode() in COMMANDS}
+    words |= {*PROTOCOLS, *RETURNED, *RECIPES, *PLUGINS.values(), "N"}
+    return [line for line in lines if words.issuperset(_names_in(line))]
+
+
+def _names_in(line: str) -> list[str]:
+    match line.partition("(")[0].split():
+        case ["python" | "status" | "variable", name, *_]:
+            return re.findall(r"\w+", name)
+        case ["cli", "balsadb", "serve" | "proxy", *_]:
+            return []
+        case ["cli", *words]:
+            return [word for word in words if word.startswith(("-", "BALSADB_"))]
+    return []  # the manual has all settings, commands, routes and metrics
+
+
 # -------------------------------------------------------------------------------- Python
 
 
 def python() -> Iterator[str]:
     for name in MODULES:
-        if find_spec(".".join(name.split(".")[:2])) is None:
-            continue  # an earlier release
         module = importlib.import_module(name)
         own = [key for key, value in vars(module).items() if getattr(value, "__module__", None) == name]
         for key in getattr(module, "__all__", [key for key in own if not key.startswith("_")]):
             yield from _exported(f"{name}.{key}", getattr(module, key))
-    for name, package in RETURNED.items():
-        for home, module in list(sys.modules.items()):
-            if home.startswith(package) and getattr(vars(module).get(name), "__module__", None) == home:
+    for home, module in list(sys.modules.items()):
+        for name in RETURNED if home.startswith("balsadb.client") else ():
+            if getattr(vars(module).get(name), "__module__", None) == home:
                 yield from _members(name, getattr(module, name))
-    for file, name in PLUGINS.items():
-        if (PACKAGE / file).exists() and name in _classes(PACKAGE / file):
-            yield f"python balsadb.{file.removesuffix('.py').replace('/', '.')}.{name}"
+    for module, name in PLUGINS.items():
+        path = PACKAGE.parent / module.replace(".", "/")
+        file = path / "__init__.py" if path.is_dir() else path.with_suffix(".py")
+        if file.exists() and re.search(rf"(?m)^(class|from \S+ import) {name}\b", file.read_text("utf-8")):
+            yield f"python {module}.{name}"
 
 
 def _exported(name: str, value: object) -> Iterator[str]:
@@ -92,9 +116,12 @@ def _exported(name: str, value: object) -> Iterator[str]:
     made_here = any(
         "__init__" in vars(base) or "__new__" in vars(base) for base in map(_source, _ours(value))
     )
-    if made_here or hasattr(value, "__struct_fields__"):
+    if made_here and name not in BY_NAME:
         yield f"python {name}{_parameters(_source(value))}"
-    yield from _members(name, value)
+    if value is balsadb.Node:  # its members are for the server's own parts
+        yield from (f"python {name}.{key}" for key in PROTOCOLS if hasattr(value, key))
+    else:
+        yield from _members(name, value)
 
 
 def _members(name: str, kind: type) -> Iterator[str]:
@@ -164,28 +191,15 @@ def _attributes(kind: type) -> Iterator[str]:
 
 def command_line(command=None, name: str = "balsadb") -> Iterator[str]:
     command = command or typer.main.get_command(app)
-    arguments, options = [], []
-    for parameter in command.params:
-        default = "" if parameter.required else "="
-        if parameter.param_type_name == "argument":
-            arguments += [f"word{default}", *(["*words"] if parameter.nargs < 0 else [])]
-            continue
-        for flag in (*parameter.opts, *parameter.secondary_opts):
-            options.append(flag + default)
-            yield f"cli {name} {flag} {'is a switch' if parameter.is_flag else 'takes a value'}"
-        variables = [parameter.envvar] if isinstance(parameter.envvar, str) else parameter.envvar or ()
-        yield from (f"cli {name} {parameter.opts[-1]} reads {variable}" for variable in variables)
-        yield from (f"variable {variable}" for variable in variables)
-    yield f"cli {name}{_words(arguments, options)}"
+    yield f"cli {name}"
+    for option in [one for one in command.params if one.param_type_name == "option"]:
+        for flag in (*option.opts, *option.secondary_opts):
+            yield f"cli {name} {flag} {'is a switch' if option.is_flag else 'takes a value'}"
+        if option.envvar is not None:
+            yield f"cli {name} {option.opts[-1]} reads {option.envvar}"
+            yield f"variable {option.envvar}"
     for word, below in getattr(command, "commands", {}).items():
         yield from command_line(below, f"{name} {word}")
-
-
-def _words(arguments: list[str], options: list[str]) -> str:
-    """Write words that count by their place, and options, as the parameters of a function."""
-    placed = [word for word in arguments if word != "*words"]
-    rest = ["*words"] if "*words" in arguments else ["*"] if options else []
-    return f"({', '.join([*placed, *(['/'] if placed else []), *rest, *sorted(options)])})"
 
 
 def settings() -> Iterator[str]:
@@ -197,14 +211,10 @@ def settings() -> Iterator[str]:
 
 
 def commands() -> Iterator[str]:
-    def line(words: list[bytes], arity: int) -> str:
-        arguments = ["word"] * (abs(arity) - len(words)) + ["*words"] * (arity < 0)
-        return f"redis {b' '.join(words).decode()}{_words(arguments, [])}"
-
     for name, command in COMMANDS.items():
-        if b"." not in name or name.startswith((b"JSON.", b"FT.")):  # those are between servers
-            yield line([name], command.arity)
-            yield from (line([name, below.name], below.arity) for below in command.subcommands)
+        if b"." not in name or name.startswith((b"JSON.", b"FT.")):  # the others are between servers
+            yield f"redis {name.decode()}"
+            yield from (f"redis {name.decode()} {below.name.decode()}" for below in command.subcommands)
 
 
 # ---------------------------------------------------------------------------------- HTTP
@@ -223,7 +233,7 @@ async def http() -> list[str]:
             given = {"id": place.id, "data_dir": str(home / str(place.id)), "cluster": members}
             given |= {"listen": place.client_address, "http_listen": place.http_address}
             given |= {"election_timeout_ms": 3000}  # some names are a leader's, also on a busy machine
-            given |= {"backup_dir": str(home / "backups")} if "backup-dir" in SETTINGS else {}
+            given |= {"backup_dir": str(home / "backups")}
             nodes.append(await stack.enter_async_context(balsadb.Node(make_config(given))))
         found = [
             f"http {route.method} {route.resource.canonical}"
@@ -264,4 +274,4 @@ def _metrics(text: str) -> Iterator[str]:
 
 
 if __name__ == "__main__":
-    print("\n".join(lines()))
+    print("\n".join(named(lines(), PACKAGE.parents[1])))

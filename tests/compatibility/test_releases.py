@@ -24,6 +24,11 @@ def numbers(version: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", version)]
 
 
+def commands_of(version: str) -> set[bytes]:
+    rows = [line.split() for line in (HERE / "commands.txt").read_text().splitlines()[1:]]
+    return {name.encode() for first, *names in rows if numbers(first) <= numbers(version) for name in names}
+
+
 def test_this_version_is_later_than_every_release_and_heads_the_changelog():
     assert numbers(__version__) > max(map(numbers, RELEASES))
     sections = re.findall(r"^## (.*)", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
@@ -37,7 +42,7 @@ def test_a_release_has_a_fixture_and_a_row_in_the_manual(version):
 
 
 def test_our_own_commands_name_the_first_release_that_had_them():
-    lists = {version: (HERE / "surfaces" / f"{version}.txt").read_text() for version in RELEASES}
+    lists = {version: commands_of(version) for version in RELEASES}
     said = {
         name.decode(): command.since.decode()
         for name, command in COMMANDS.items()
@@ -45,28 +50,24 @@ def test_our_own_commands_name_the_first_release_that_had_them():
     }
     assert "HEARTBEAT" in said
     for name, since in said.items():
-        assert since == next((one for one in lists if f"redis {name}(" in lists[one]), __version__), name
+        assert since == next((one for one in lists if name.encode() in lists[one]), __version__), name
 
 
 @pytest.mark.parametrize(("version", "level"), [("0.5.0", 5), ("0.6.0", 6), ("0.7.0", 7)])
 def test_a_command_that_a_release_lacks_is_unknown_at_its_level(version, level):
-    listed = (HERE / "surfaces" / f"{version}.txt").read_text()
+    listed = commands_of(version)
     known = [
         name
         for name, one in COMMANDS.items()
         if not one.is_internal and Users().may(None, [name, b"HELP"], level) is not None
     ]
-    assert [name for name in known if f"redis {name.decode()}(" not in listed] == []
+    assert [name for name in known if name not in listed] == []
 
 
 def test_a_command_that_level_4_lacks_is_unknown_there():
     """Scripts and ACL rules can tell, so members of two releases would diverge."""
-    listed = (HERE / "surfaces" / "0.4.0.txt").read_text()
-    added = [
-        name
-        for name, one in COMMANDS.items()
-        if not one.is_internal and f"redis {name.decode()}(" not in listed
-    ]
+    listed = commands_of("0.4.0")
+    added = [name for name, one in COMMANDS.items() if not one.is_internal and name not in listed]
     assert b"MODULE" in added
     assert [name for name in added if Users().may(None, [name, b"HELP"], 4) is not None] == []
 

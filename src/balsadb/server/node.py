@@ -27,7 +27,6 @@ from balsadb.server.backup.schedule import BackupSchedule, Report, read_report
 from balsadb.server.backup.taking import Backups
 from balsadb.server.clients.commands.sentinel import MasterWatch
 from balsadb.server.clients.commands.view import NodeStatus
-from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.settings import Settings
 from balsadb.server.clients.net.listener import Listener
 from balsadb.server.clients.net.registry import ClientRegistry
@@ -438,10 +437,6 @@ class Node:
     def silent_ms(self) -> Mapping[NodeId, int | None]:
         """Return the time since each other member was last seen."""
         return self._introspection.silent_ms()
-
-    def clients(self) -> Sequence[ClientState]:
-        """Return the open client connections, oldest first."""
-        return self._registry.clients()
 
     @property
     def registry(self) -> ClientRegistry:

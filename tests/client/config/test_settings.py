@@ -152,15 +152,17 @@ def test_completion_shows_what_there_is_before_it_is_loaded():
     assert {*balsadb.__all__, *balsadb.client.__all__} <= set(shown.stdout.split())
 
 
-def test_every_exception_can_be_imported_from_the_package():
+def test_every_exception_of_a_client_can_be_imported_from_the_package():
     def below(kind):
         return {kind}.union(*map(below, kind.__subclasses__()))
 
     program = "import balsadb.client.aio, balsadb.client.blocking, balsadb.testing"
     exec(program)
     ours = {
-        kind for kind in below(balsadb.BalsaError) if kind.__module__ in ("balsadb.errors", "balsadb.testing")
+        kind
+        for kind in below(balsadb.ClientError) | {balsadb.UsageError, balsadb.testing.ClusterError}
+        if kind.__module__ in ("balsadb.errors", "balsadb.testing")
     }
-    assert len(ours) > 15
+    assert len(ours) > 10
     assert all(getattr(balsadb, kind.__name__) is kind for kind in ours)
     assert {kind.__name__ for kind in ours} <= set(balsadb.__all__)

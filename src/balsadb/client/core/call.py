@@ -70,7 +70,10 @@ class Listener(Protocol):
 
 @dataclass(frozen=True)
 class ClerkOptions:
-    """Tuning options of a Clerk. Times are in seconds."""
+    """Tuning options of a Clerk. Times are in seconds.
+
+    Those that docs/client-reference.md does not list are internal, and may change in any release.
+    """
 
     connect_timeout: float = 1.0
     """How long to wait for a connection before trying the next server."""
