@@ -38,9 +38,17 @@ class Policy:
         """Whether a lone quick command is offered to `share`."""
         self.edited: frozenset[bytes] = frozenset()
         """The names of the reads whose replies must pass `answer`."""
-        self.outlives_kill = True
-        """Whether a caller that awaits no messages stays connected after CLIENT KILL."""
         self._waits_for_room = waits_for_room
+
+    @property
+    def outlives_kill(self) -> bool:
+        """Whether a caller that awaits no messages stays connected after CLIENT KILL."""
+        return True
+
+    @property
+    def is_as_node(self) -> bool:
+        """Whether the caller is itself one of our clients, and gets the replies that a node gives those."""
+        return False
 
     def submit(self, command: Command, once: bool = False) -> Call:
         """Send a command. With `once` even a read runs in the session."""
@@ -54,6 +62,10 @@ class Policy:
     def block(self, argv: list[bytes], command: Command, shows: bool) -> bool:
         """Take over a command that may block, or return False to have it run like any other."""
         return False
+
+    def run_of_nodes(self, argv: list[bytes]) -> bytes:
+        """Return the reply to CLERK or HEARTBEAT outside MULTI; empty to refuse it."""
+        return b""
 
     def note_state(self) -> None:
         """Note that the connection's state may have changed."""
