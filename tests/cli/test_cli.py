@@ -74,7 +74,7 @@ def test_the_help_of_serve_begins_with_a_dozen_flags_and_has_each_flag_in_one_gr
     )
 
 
-OF_CONNECTIONS = {"--servers", "--from", "--db", "--user", "--password-file", "--certs"}
+OF_CONNECTIONS = {"--servers", "--db", "--user", "--password-file", "--certs"}
 OF_CONNECTIONS |= {"--tls-ca", "--tls-cert", "--tls-key"}
 OF_THE_RESTORED_NODE = {"--config", "--id", "--name", "--cluster", "--data-dir"}
 """These are settings of `serve`, and `restore` reads the same variables."""

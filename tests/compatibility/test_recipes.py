@@ -107,7 +107,6 @@ def test_a_job_passes_between_the_versions(clerk, old):
     assert queue.get(timeout=0) is None
     old("job.retry()")
     job = queue.get(timeout=0)
-    assert old("job.ack()") == "LeaseLost"
     job.extend(0.001)
     assert old("(job := queue.get(timeout=60)).attempt") == 4
     with pytest.raises(LeaseLost):

@@ -20,7 +20,7 @@ from balsadb.client.failover.replies import LARGE_REPLY_BYTES
 from balsadb.client.failover.state import ANONYMOUS, Identity
 from balsadb.client.protocol.encoding import NOTHING, Command, Kind
 from balsadb.client.protocol.handshake import Handshake
-from balsadb.errors import AuthenticationError
+from balsadb.errors import CommandError, NotApplied
 from balsadb.kv.protocol.limits import SESSION_TTL_MS_MAX
 
 IDLE_SECONDS: Final = 30.0
@@ -251,8 +251,8 @@ class Upstreams:
                     upstream.retire()
         asked = self._asked
         if asked is not None and asked.done:
-            is_served = asked.error is None or isinstance(asked.error, AuthenticationError)
-            self.trouble = "" if is_served else str(asked.error)
+            is_rejected = type(asked.error) is CommandError and not asked.refusal  # in the handshake
+            self.trouble = str(asked.error) if is_rejected or isinstance(asked.error, NotApplied) else ""
             self._asked = None
         if now >= self._asked_at + 2 * self._options.leader_interval:
             self._asked_at = now
