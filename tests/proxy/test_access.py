@@ -3,9 +3,13 @@
 import signal
 import subprocess
 import sys
+from dataclasses import replace
 
 import pytest
 
+from balsadb import BlockingClerk
+from balsadb.errors import CommandError
+from balsadb.proxy.upstreams import OPTIONS
 from balsadb.testing import LocalCluster
 from certificates import client_tls, server_settings
 from kit.waiting import wait_until
@@ -65,6 +69,19 @@ def test_it_refuses_to_open_a_cluster_without_passwords_to_other_machines(cluste
     assert "is open to other machines" in done.stderr
     for done in start(guarded[0].servers, *listen), start(cluster.servers, *listen, "--insecure"):
         assert "assign requested address" in done.stderr
+
+
+def test_a_node_that_has_lost_its_password_is_not_served_to_other_machines(tmp_path):
+    """The options of such a proxy hold for each connection, and not only at its start."""
+    options = replace(OPTIONS, only_with_password=True)
+    with (
+        LocalCluster(1, directory=tmp_path, password="secret") as guarded,
+        BlockingClerk(guarded.servers, password="secret", username="default", options=options) as clerk,
+    ):
+        clerk.put("key", "value")
+        guarded.stop(1)
+        with LocalCluster(1, directory=tmp_path), pytest.raises(CommandError, match=r"^DENIED"):
+            clerk.get("key")
 
 
 def test_it_speaks_tls_to_the_cluster(certificates):

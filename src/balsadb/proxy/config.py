@@ -11,6 +11,7 @@ from pathlib import Path
 from balsadb.client.config.tls import Tls, TlsSetting
 from balsadb.client.core.call import Address
 from balsadb.server.runtime import descriptors
+from balsadb.util.address import is_loopback, parse_address
 
 
 @dataclass(frozen=True)
@@ -32,6 +33,12 @@ class ProxyConfig:
     def socket_path(self) -> str | None:
         """The path of the Unix socket; None for TCP."""
         return self.listen if os.sep in self.listen else None
+
+    @property
+    def needs_password(self) -> bool:
+        """Tell whether other machines can connect, so that only nodes with a password may be served."""
+        is_local = self.socket_path is not None or is_loopback([parse_address(self.listen, "--listen")])
+        return not (is_local or self.insecure)
 
     @property
     def presented_tls(self) -> TlsSetting:

@@ -61,7 +61,7 @@ async def serving(proxy: Proxy, listen: str) -> AsyncIterator[None]:
 
     async def ready(_: web.Request) -> web.Response:
         try:
-            unserved = (await probe(proxy.upstreams, proxy.config.servers)).unserved
+            unserved = await probe(proxy.upstreams, proxy.config.servers)
         except ClientError as error:
             return web.Response(status=503, text=f"{error}\n")
         if unserved:  # taking the proxy out of service would stop the other shards' clients too

@@ -1,4 +1,4 @@
-"""The reads with which the proxy finds out whether its cluster serves, and whether it demands a login."""
+"""The reads with which the proxy finds out whether its cluster serves."""
 
 from __future__ import annotations
 
@@ -20,15 +20,6 @@ OTHERS_SECONDS: Final = 0.25
 """How long the other shards are waited for once one has answered. Kubernetes gives a probe one second."""
 
 
-@dataclass(frozen=True)
-class Probed:
-    """What a cluster has answered, of which at least one shard serves."""
-
-    needs_password: bool
-    unserved: list[int]
-    """The databases whose shards have not served the read."""
-
-
 @dataclass
 class _Owner:
     """Owns a call that the proxy makes for itself."""
@@ -42,8 +33,11 @@ class _Owner:
         self.advance()  # a node that sends a large reply serves reads
 
 
-async def probe(upstreams: Upstreams, servers: Sequence[Address]) -> Probed:
-    """Ask each shard for a read, without a login. Raises ClientError if none answers it."""
+async def probe(upstreams: Upstreams, servers: Sequence[Address]) -> list[int]:
+    """Ask each shard for a read, without a login, and return the databases whose shards don't serve it.
+
+    A demand for a login counts as served. Raises ClientError if no shard serves.
+    """
     loop = asyncio.get_running_loop()
     cluster = upstreams.cluster
     places = [
@@ -67,8 +61,7 @@ async def probe(upstreams: Upstreams, servers: Sequence[Address]) -> Probed:
             deadline = min(deadline, loop.time() + OTHERS_SECONDS)
     if not served:
         raise calls[0].error or NoServer(calls[0].reason or f"no answer from {format_addresses(servers)}")
-    unserved = sorted({places[at][0] for at, shard in enumerate(shards) if shards.index(shard) not in served})
-    return Probed(all(call.error is not None for call in served.values()), unserved)
+    return sorted({places[at][0] for at, shard in enumerate(shards) if shards.index(shard) not in served})
 
 
 def _is_served(call: Call) -> bool:

@@ -7,12 +7,11 @@ import contextlib
 
 from balsadb.client.config.tls import TlsSetting, client_context
 from balsadb.client.core.call import Address
-from balsadb.errors import ClientError, UsageError
+from balsadb.errors import ClientError, CommandError, UsageError
 from balsadb.proxy.config import ProxyConfig
 from balsadb.proxy.probe import PROBE_SECONDS, probe
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.server.telemetry.event_log import event_log
-from balsadb.util.address import is_loopback, parse_address
 
 _ADVICE = (
     "let the proxy listen on a Unix socket that only your program may use. "
@@ -27,7 +26,7 @@ async def check(config: ProxyConfig, upstreams: Upstreams) -> None:
         return
     if config.presented_tls != config.tls:
         await _check_without_certificate(config)
-    if config.socket_path is None and not is_loopback([parse_address(config.listen, "--listen")]):
+    if config.needs_password:
         await _check_password(config, upstreams)
 
 
@@ -62,14 +61,14 @@ async def _is_answered(servers: list[Address], tls: TlsSetting) -> bool:
 async def _check_password(config: ProxyConfig, upstreams: Upstreams) -> None:
     while True:
         try:
-            if (await probe(upstreams, config.servers)).needs_password:
-                return
+            await probe(upstreams, config.servers)
+            return
         except ClientError as error:
+            if isinstance(error, CommandError) and error.code == "DENIED":
+                raise UsageError(
+                    f"--listen {config.listen} is open to other machines, and any of them can read and "
+                    "change everything, since the cluster asks for no password; give its nodes "
+                    "--password-file. If only clients can reach this network: --insecure"
+                ) from None
             event_log.say("waiting", "warning", reason=f"can't tell if a password is needed: {error}")
             await asyncio.sleep(PROBE_SECONDS)
-            continue
-        raise UsageError(
-            f"--listen {config.listen} is open to other machines, and any of them can read and change "
-            "everything, since the cluster asks for no password; give its nodes --password-file. "
-            "If only clients can reach this network: --insecure"
-        )

@@ -11,6 +11,7 @@ import resource
 import select
 import socket
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from math import inf
 from ssl import SSLContext
@@ -27,7 +28,7 @@ from balsadb.proxy.as_node import BEAT_SECONDS
 from balsadb.proxy.client import DRAIN_SECONDS, ProxyClient
 from balsadb.proxy.clients import Clients
 from balsadb.proxy.config import ProxyConfig
-from balsadb.proxy.upstreams import Upstreams
+from balsadb.proxy.upstreams import OPTIONS, Upstreams
 from balsadb.server import sockets
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.reloading import Reloaded
@@ -75,6 +76,7 @@ class Proxy:
             random.SystemRandom(),
             self.loop.time,
             self._drive,
+            replace(OPTIONS, only_with_password=config.needs_password),
             cluster=ClusterMap(
                 lambda text: event_log.say("cluster-changed", "warning", message=text),
                 lambda text: event_log.say("other-shard", "warning", message=text),

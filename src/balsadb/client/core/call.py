@@ -127,6 +127,8 @@ class ClerkOptions:
     """
     read_leases: bool = False
     """Let the leader answer reads under a lease, which saves a round trip and trusts the nodes' clocks."""
+    only_with_password: bool = False
+    """Use no node that serves without a login. A proxy must not open such a node to other machines."""
 
     def first_wait(self, command: Command) -> float:
         """Return what a command's deadline must allow for blocking; the core extends it as needed."""

@@ -9,6 +9,9 @@ from balsadb.client.protocol.encoding import encode
 ASK_FOR_TAG: Final = encode("CLERK", "HELLO")
 """Its reply describes the node and its cluster. A server that does not know it is not used."""
 
+ASK_WITHOUT_LOGIN: Final = encode("ECHO", "is a password needed?")
+"""Goes ahead of the logins, and must be refused."""
+
 ASK_FOR_HEARTBEATS: Final = encode("HEARTBEAT")
 """Its reply is the text of the error replies that are heartbeats."""
 

@@ -13,7 +13,13 @@ from typing import Any, Final
 from balsadb.client.core.call import Address, Before, Call, Close, Connect, Listener, Probe, Resumption, Send
 from balsadb.client.core.cluster.cursor import Cursor
 from balsadb.client.core.cluster.hello import UNKNOWN_NODE, read_hello
-from balsadb.client.core.connection.dialect import Dialect, demands_login, read_rejection, reject_stranger
+from balsadb.client.core.connection.dialect import (
+    Dialect,
+    demands_login,
+    read_anonymous_reply,
+    read_rejection,
+    reject_stranger,
+)
 from balsadb.client.core.connection.events import (
     Event,
     HandshakeReply,
@@ -31,6 +37,7 @@ from balsadb.client.protocol.encoding import Kind
 from balsadb.client.protocol.handshake import (
     ASK_FOR_HEARTBEATS,
     ASK_FOR_TAG,
+    ASK_WITHOUT_LOGIN,
     Handshake,
     is_login,
 )
@@ -121,7 +128,8 @@ class Connection:
         self.enter(State.GREETING)
         self._last = last
         self._optional = asks if last is None or last.is_needed else [*asks, last.command]
-        self._greet(handshake.logins + asks + handshake.state + ([] if last is None else [last.command]))
+        first = [ASK_WITHOUT_LOGIN] * self._context.options.only_with_password + handshake.logins
+        self._greet(first + asks + handshake.state + ([] if last is None else [last.command]))
 
     def logged_in(self, asks: list[bytes]) -> None:
         """Ask the node again, after a call has changed the user of this idle connection."""
@@ -141,6 +149,8 @@ class Connection:
 
     def _read_greeting(self, reply: Any) -> HandshakeReply:
         command = self.greetings.popleft()
+        if command == ASK_WITHOUT_LOGIN:
+            return read_anonymous_reply(reply)
         if isinstance(reply, ErrorReply):
             rejected = read_rejection(reply.text, is_login(command))
             rejected.is_of_resumption = self._last is not None and command == self._last.command

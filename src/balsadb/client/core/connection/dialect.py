@@ -15,6 +15,7 @@ from balsadb.client.core.connection.events import (
     Cause,
     Event,
     Goodbye,
+    HandshakeReply,
     Heartbeat,
     Position,
     Refusal,
@@ -91,6 +92,14 @@ def reject_stranger(address: Address, reply: object) -> Rejected:
         "ERR this client needs a BalsaDB node, or a BalsaDB proxy of 0.8.0 or later, but "
         f"{format_address(*address)} does not know CLERK HELLO{said}"
     )
+    return Rejected(reason, CommandError(reason))
+
+
+def read_anonymous_reply(reply: object) -> HandshakeReply:
+    """Return what the reply to `ASK_WITHOUT_LOGIN` says about a handshake."""
+    if isinstance(reply, ErrorReply):
+        return HandshakeReply() if demands_login(reply) else read_rejection(reply.text, of_login=False)
+    reason = "DENIED this proxy is open to other machines, and the cluster asks for no password"
     return Rejected(reason, CommandError(reason))
 
 
