@@ -17,8 +17,9 @@ from pathlib import Path
 import pytest
 
 from balsadb import Clerk
+from balsadb.kv.protocol.features import OLDEST_SERVED
 from balsadb.testing import LocalCluster
-from compatibility.releases import LAST, serve_of, sources
+from compatibility.releases import LAST, RELEASES, serve_of, sources
 from e2e.load import Appender, Connection, expected
 from installed import unpack
 from kit.waiting import wait_until
@@ -124,6 +125,37 @@ def test_a_cluster_is_upgraded_node_by_node_while_clients_write(release, tmp_pat
         index, digest = ask(newer, 1, "RAFT DIGEST")
         for node in (2, 3):
             assert ask(newer, node, f"RAFT DIGEST {index}") == [index, digest]
+
+
+@pytest.mark.parametrize(
+    "version",
+    [pytest.param(one, marks=pytest.mark.extra if one == "0.6.0" else pytest.mark.long) for one in RELEASES],
+)
+def test_a_cluster_of_any_release_that_was_killed_under_load_starts_with_this_one(version, tmp_path):
+    command = serve_of(sources(version, tmp_path / "release"))
+    stop = threading.Event()
+    with LocalCluster(directory=tmp_path / "data", command=command) as older:
+        appenders = [Appender(server, server.encode(), stop) for server in older.servers]
+        for appender in appenders:
+            appender.start()
+        try:
+            let_write(appenders)
+            for node in older.nodes:
+                older.kill(node)
+        finally:
+            stop.set()
+        for appender in appenders:
+            appender.join(30)
+    with LocalCluster(directory=tmp_path / "data") as newer:
+        index, digest = ask(newer, 1, "RAFT DIGEST")
+        for node in newer.nodes:
+            assert ask(newer, node, f"RAFT DIGEST {index}") == [index, digest]
+            status = ask(newer, node, "RAFT STATUS")
+            assert status[status.index(b"feature_level") + 1] >= OLDEST_SERVED
+        for one in appenders:
+            assert one.acknowledged >= APPENDS
+            found = ask(newer, 1, f"GET {one.key.decode()}")
+            assert found in (expected(one.acknowledged), expected(one.acknowledged + 1))
 
 
 @pytest.mark.slow
