@@ -7,6 +7,7 @@ from balsadb.client.core.connection.connection import Connection
 from balsadb.client.core.connection.events import Cause, Goodbye, Heartbeat, LoggedOut, Rejected
 from balsadb.client.core.connection.states import TRANSITIONS, State
 from balsadb.client.core.context import Context
+from balsadb.client.failover.pushes import as_push
 from balsadb.client.protocol.error_classes import ErrorClass
 from balsadb.client.protocol.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_TAG, Handshake
 from balsadb.errors import CommandError, InvariantError, OutcomeUnknown
@@ -85,6 +86,11 @@ def test_a_redis_at_one_address_is_passed_over():
     play.greeting = TAGGED
     play.connected()
     assert play.actions() == ["send 1 read"]
+
+
+def test_the_reply_to_a_login_is_no_line_of_monitor():
+    assert as_push(b"+OK\r\n", b"", only_listens=False, monitors=True) == b""
+    assert as_push(b"+tag 1.5 GET\r\n", b"tag ", only_listens=False, monitors=True) == b"+1.5 GET\r\n"
 
 
 def test_a_temporary_error_ends_a_handshake_without_failing_the_calls():

@@ -19,13 +19,13 @@ _REDIRECTED: Final = _MESSAGES[0] + b"$20\r\n__redis__:invalidate\r\n"
 def as_push(frame: bytes, tag: bytes, only_listens: bool, monitors: bool) -> bytes:
     """Return a reply as the client gets it if it answers no command; empty if it answers one.
 
-    `tag` is that of the connection. With `only_listens` it has subscribed in RESP2, so no command returns
-    data.
+    `tag` is that of the connection, and empty early in its handshake. With `only_listens` it has subscribed
+    in RESP2, so no command returns data.
     """
     if frame.startswith(b">"):
         return b"" if is_confirmation(frame) else frame
     if monitors and frame.startswith(b"+"):
-        return b"+" + frame[1 + len(tag) :] if frame.startswith(tag, 1) else b""
+        return b"+" + frame[1 + len(tag) :] if tag and frame.startswith(tag, 1) else b""
     return frame if only_listens and frame.startswith(_MESSAGES) else b""
 
 

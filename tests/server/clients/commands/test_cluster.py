@@ -101,13 +101,13 @@ def test_nodes_is_readable_by_a_real_client(ask, node):
     assert "10.0.0.1:7001@8001" in text
 
 
-def test_a_silent_follower_is_offered_only_to_our_own_clients(ask, node):
+def test_a_silent_follower_is_offered_only_to_our_own_clients(ask, client, node):
     node.registry.subscribers.silent_peers = lambda: [3]
     assert hosts(ask) == ["10.0.0.2", "10.0.0.1"]
     assert b" slave,fail " in ask("CLUSTER", "NODES").splitlines()[2]
     assert b" slave,fail " in ask("CLUSTER", "REPLICAS", node_entry(2)[2])[1]
     assert ask("CLUSTER", "SHARDS")[0][b"nodes"][2][b"health"] == b"failed"
-    ask("HEARTBEAT")
+    client.tag = b"tag "
     assert len(hosts(ask)) == 3
 
 

@@ -146,8 +146,8 @@ class Connection:
             rejected.is_of_resumption = self._last is not None and command == self._last.command
             if rejected.error is None or command not in self._optional:
                 return rejected
-            self.dialect.needs_login = demands_login(reply)
-            if self.dialect.needs_login:
+            if demands_login(reply):
+                self.dialect.needs_login = True
                 return LoginDemanded()
             return reject_stranger(self.address, reply) if command == ASK_FOR_TAG else HandshakeReply()
         if command == ASK_FOR_TAG:
