@@ -126,7 +126,7 @@ class ScriptedServer:
     def note(self, commands: list[list[bytes]]) -> None:
         """Write down the data commands."""
         for command in commands:
-            if command[0] not in OF_THE_CLERK:
+            if command[0] not in (*OF_THE_CLERK, b"CLUSTER"):
                 self.commands.append(command[4:] if command[0] == b"ONCE" else command)
 
     def __enter__(self) -> ScriptedServer:
