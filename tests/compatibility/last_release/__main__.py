@@ -23,10 +23,14 @@ OF_THE_PROXYS_PARTS = "abandoned_pops departures forks late_replies outages rese
 INTERNAL = (
     "client/core",
     "client/protocol",
+    "client/test_ending.py",
+    "kv/commands/test_newer_commands.py",
     "proxy/comparison/test_faults.py",
     *(f"proxy/test_{name}.py" for name in OF_THE_PROXYS_PARTS.split()),
 )
 """These import, drive or patch classes that no program can use."""
+FAKE_NODES = ("client/scripted_server.py", "client/model_database.py")
+"""Ours replace the release's, which act as nodes from before it."""
 OF_THE_MANUAL = ("readme", "tutorial", "examples", "django_page")
 WORKERS = min((os.cpu_count() or 1) + 1, 8)
 
@@ -37,6 +41,8 @@ def unpack_beside_our_sources(target: Path) -> None:
     (target / "src").symlink_to(ROOT / "src")
     shutil.copy(HERE / "plugin.py", target / "tests/last_release_plugin.py")
     shutil.copy(HERE / "may_differ.toml", target / "tests")
+    for name in FAKE_NODES:
+        shutil.copy(ROOT / "tests" / name, target / "tests" / name)
 
 
 def run(checkout: Path, *arguments: str) -> int:

@@ -1,6 +1,7 @@
 """A pytest plugin for the last release's tests. It expects those of may_differ.toml to fail."""
 
 import importlib
+import pkgutil
 import tomllib
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -14,10 +15,8 @@ def pytest_configure():
     """Put back the internal names that test files import, so that their other tests can run."""
     for old, new in LISTS["moved"].items():
         module, _, name = old.partition(":")
-        source, _, found = new.partition(":")
-        setattr(
-            importlib.import_module(module), name, new and getattr(importlib.import_module(source), found)
-        )
+        value = pkgutil.resolve_name(new) if new and isinstance(new, str) else new
+        setattr(importlib.import_module(module), name, value)
 
 
 def pytest_collection_modifyitems(items):
