@@ -200,10 +200,13 @@ def test_values_may_be_as_people_type_them_and_as_windows_leaves_them_in_variabl
         "insecure": "True",
         "cache_bytes": "512 mib ",
         "tls_client_cert": "No",
+        "read_leases": True,
+        "dashboard_commands": "off",
         "tls_cert": "c\r",
         "tls_key": "k",
     }
     meant = {"insecure": True, "cache_bytes": "512MiB", "tls_client_cert": "no", **TLS}
+    meant |= {"read_leases": "yes", "dashboard_commands": "no"}
     assert make_config({**MINIMAL, **typed}) == make_config({**MINIMAL, **meant})
 
 

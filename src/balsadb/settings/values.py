@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 from balsadb.errors import UsageError
 from balsadb.kv.protocol.shard_map import HOME, SHARDS_MAX, is_shard_name
@@ -54,8 +55,11 @@ def parse_mode(value: object, name: str) -> int:
 
 
 def parse_choice(value: object, name: str, choices: Sequence[str]) -> str:
-    """Parse one of `choices`, in any letter case."""
+    """Parse one of `choices`, in any letter case. `yes` and `no` have the spellings of any switch."""
     text = str(value).strip().lower()
+    if "yes" in choices:
+        with suppress(UsageError):
+            text = "yes" if read_flag(text, name) else "no"
     if text not in choices:
         raise UsageError(f"{flag(name)}: {value!r} is none of {', '.join(choices)}")
     return text
