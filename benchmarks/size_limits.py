@@ -21,6 +21,7 @@ from typing import Any
 
 from balsadb.errors import BalsaError
 from balsadb.kv.protocol.limits import (
+    CONSUMER_BYTES_MAX,
     CURRENT,
     KEY_BYTES_MAX,
     LIBRARIES_MAX,
@@ -199,6 +200,23 @@ def zsets(rig: Rig) -> None:
     rig.fill(["SADD", "set", *(b"%043d" % number for number in some)] for some in batches(count))
     store = pack_command("ZUNIONSTORE", "to", "1", "set")
     rig.write(f"ZUNIONSTORE of {count:,}", store, lambda reply: reply == count)
+
+
+def streams(rig: Rig) -> None:
+    """The entries that become pending with one command, under the shortest and the longest name."""
+    count = CURRENT.reply_bytes // 512
+    add = "for _ = 1, ARGV[1] do redis.call('XADD', KEYS[1], '*', 'f', 'v') end"
+    rig.fill(["EVAL", add, "1", "stream", str(len(some))] for some in batches(count))
+    for name in "n", "n" * CONSUMER_BYTES_MAX:
+        rig.fill([["XGROUP", "CREATE", "stream", name, "0"]])
+        read = pack_command("XREADGROUP", "GROUP", name, name, "STREAMS", "stream", ">")
+        rig.write(
+            f"XREADGROUP, a name of {len(name):,} bytes",
+            read,
+            lambda got: count // 10 < len(got[0][1]) < count,
+        )
+    longer = pack_command("XREADGROUP", "GROUP", "n", name + "n", "STREAMS", "stream", ">")
+    rig.refused("a name of 1 byte more", longer, "a consumer's name")
 
 
 def comparisons(rig: Rig) -> None:
@@ -399,7 +417,7 @@ GROUPS: dict[str, Callable[[Rig], None]] = {
     group.__name__: group
     for group in (
         *(values, commands, arguments, transactions, changes, pages, writes, replies),
-        *(lists, sets, zsets, comparisons, keys, cursors, json, search, indexes, aggregations),
+        *(lists, sets, zsets, streams, comparisons, keys, cursors, json, search, indexes, aggregations),
         *(scripts, libraries, sessions, clients),
     )
 }

@@ -13,7 +13,7 @@ from balsadb.kv.protocol import event_classes as events
 from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, invalid_expire_time
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
-from balsadb.kv.rdb.content import Content, JsonText
+from balsadb.kv.rdb.content import Content, Entries, JsonText
 from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.loading import load_payload
 from balsadb.kv.rdb.reader import BadPayloadError
@@ -120,7 +120,12 @@ def store(space: Keyspace, key: bytes, content: Content, deadline: int) -> None:
             raise CommandFailed(refusal)
         return
     data_type = type_of(content)
-    space.spend(2 * len(key) + data_type.size(space.meter, content))
+    size = 2 * len(key) + data_type.size(space.meter, content)
+    if isinstance(content, Entries) and space.features.bounded_memory:  # a payload has each name only once
+        size += sum(
+            [2 * len(one.name) * len(one.pending) for group in content.groups for one in group.consumers]
+        )
+    space.spend(size)
     space.drop(key)
     data_type.store(space, key, content)
     if deadline:

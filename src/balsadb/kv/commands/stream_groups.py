@@ -8,7 +8,7 @@ from balsadb.kv.commands.arguments import take_count, take_integer
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.spec import Kind
-from balsadb.kv.commands.stream_reading import no_group, see_consumer
+from balsadb.kv.commands.stream_reading import no_group, pending_bytes, see_consumer
 from balsadb.kv.commands.streams import find, own, take_id, take_ids, take_interval
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol import event_classes as events
@@ -106,6 +106,8 @@ def xgroup(space: Keyspace, argv: list[bytes]) -> Reply:
             return 0
         return ErrorReply(b"NOGROUP No such consumer group '%b' for key name '%b'" % (wanted, key))
     id = FIRST
+    if name == b"CREATECONSUMER":
+        pending_bytes(space, argv[4])  # refuses a long name
     if name == b"SETID":
         id = {b"-": FIRST, b"+": LAST}.get(argv[4]) or _group_id(former, argv[4])
     space.spend(total_length(space.meter, argv))
@@ -274,7 +276,7 @@ def xclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             last = take_id(values[0])
     if not just_id:
         _check_claimed(space, argv[1], ids)
-    space.spend(total_length(space.meter, argv))
+    space.spend(total_length(space.meter, argv) + len(ids) * pending_bytes(space, argv[3]))
     found = _own_group(space, argv[1], argv[2])
     if found is None:
         return no_group(argv[1], argv[2])
@@ -335,6 +337,7 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             count = take_integer(values[0], _BAD_COUNT)
             if not 0 < count <= space.limits.items:
                 return _BAD_COUNT
+    each_bytes = pending_bytes(space, argv[3])
     space.spend(total_length(space.meter, argv))
     found = _own_group(space, argv[1], argv[2])
     if found is None:
@@ -360,7 +363,7 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
             group.acknowledge(id)
             deleted.append(show_id(id))
             continue
-        size += 0 if just_id else weight(fields)
+        size += each_bytes if just_id else each_bytes + weight(fields)
         if size > space.limits.reply_bytes and claimed:
             then = id
             break
@@ -368,6 +371,7 @@ def xautoclaim(space: Keyspace, argv: list[bytes]) -> Reply:
         consumer.active_ms = now_ms
         claimed.append(show_id(id) if just_id else [show_id(id), list(fields)])
     release(space.meter, looked)
+    space.spent += len(claimed) * each_bytes
     return [show_id(then or FIRST), claimed, deleted]
 
 

@@ -8,7 +8,8 @@ from balsadb.kv.commands.arguments import take_integer, take_timeout_ms
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.streams import find, own, show_entries, take_id
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, too_large
+from balsadb.kv.protocol.limits import CONSUMER_BYTES_MAX
 from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.protocol.reply import ErrorReply, KeyedReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
@@ -37,9 +38,22 @@ _NOT_IN_XREAD: Final = ErrorReply(
 )
 
 
+_PENDING_BYTES: Final = 512
+"""The memory of a pending entry besides its consumer's name, with that of its reply."""
+
+
 def no_group(key: bytes, group: bytes, more: bytes = b"") -> ErrorReply:
     """Return the error reply for a missing key or consumer group."""
     return ErrorReply(b"NOGROUP No such key '%b' or consumer group '%b'%b" % (key, group, more))
+
+
+def pending_bytes(space: Keyspace, consumer: bytes) -> int:
+    """Return what each pending entry of a consumer is charged. Raises CommandFailed for a long name."""
+    if not space.features.bounded_memory:
+        return 0
+    if len(consumer) > CONSUMER_BYTES_MAX:
+        raise CommandFailed(too_large(b"a consumer's name", CONSUMER_BYTES_MAX, b"bytes"))
+    return _PENDING_BYTES + 2 * len(consumer)
 
 
 def see_consumer(space: Keyspace, key: bytes, group: Group, name: bytes) -> Consumer:
@@ -73,6 +87,7 @@ class _Reading:
 
     __slots__ = (
         "block_ms",
+        "charged",
         "consumer",
         "count",
         "group",
@@ -80,6 +95,7 @@ class _Reading:
         "ids",
         "keys",
         "no_ack",
+        "pending_bytes",
         "retry_ms",
         "room",
     )
@@ -100,13 +116,21 @@ class _Reading:
         while not self.keys:
             at = self._take_option(space, argv, at, grouped)
         self._check(space, argv[0], grouped)
+        self.pending_bytes = pending_bytes(space, self.consumer) if grouped else 0
+        self.charged = 0
+        """What the pending entries add to the write budget. They count against `room` too."""
+
+    def deliver(self, space: Keyspace, group: Group, id: bytes, times: int) -> None:
+        """Make an entry pending for the consumer."""
+        group.deliver(id, self.consumer, space.log_time_ms, times)
+        self.charged += self.pending_bytes
 
     def next_entries(self, stream: Stream, start: bytes, taken: int = 0) -> list[Entry]:
         """Return up to COUNT minus `taken` entries from `start` on, as many as fit into the reply."""
         entries = stream.between(start, LAST, self.count - taken, partly=True) if self.room > 0 else []
         for place, entry in enumerate(entries):
             stream.entries.space.meter.add(1 + len(entry[1]) // 32)
-            self.room -= weight(entry[1])
+            self.room -= weight(entry[1]) + self.pending_bytes
             if self.room < 0:
                 return entries[:place]
         return entries
@@ -234,6 +258,7 @@ def xreadgroup(space: Keyspace, argv: list[bytes]) -> Reply:
         )
         if entries is not None:
             found.append((key, entries))
+    space.spent += asked.charged
     if found:
         return KeyedReply(found)
     if asked.block_ms < 0:
@@ -268,7 +293,7 @@ def _read_new(space: Keyspace, key: bytes, asked: _Reading) -> list[Reply] | Non
     if not asked.no_ack:
         group.take_consumer(asked.consumer, space.log_time_ms).active_ms = space.log_time_ms
         for id, _ in entries:
-            group.deliver(id, asked.consumer, space.log_time_ms, 1)
+            asked.deliver(space, group, id, 1)
     if asked.idle_ms < 0:
         return show_entries(entries)
     for id, fields in entries:
@@ -287,7 +312,7 @@ def _claim(space: Keyspace, key: bytes, asked: _Reading, stream: Stream, group: 
     replies: list[Reply] = []
     for id in ids:
         fields = stream.entries.get(id)
-        asked.room -= weight(fields)
+        asked.room -= weight(fields) + asked.pending_bytes
         if asked.room < 0:
             break
         if not replies:
@@ -295,7 +320,7 @@ def _claim(space: Keyspace, key: bytes, asked: _Reading, stream: Stream, group: 
             group.take_consumer(asked.consumer, now_ms).active_ms = now_ms
         _, delivered_ms, times = group.pending.get(id)
         replies.append([show_id(id), list(fields), now_ms - delivered_ms, times])
-        group.deliver(id, asked.consumer, now_ms, min(times + 1, INTEGER_MAX))
+        asked.deliver(space, group, id, min(times + 1, INTEGER_MAX))
     release(space.meter, ids)
     return replies
 
@@ -308,12 +333,12 @@ def _read_pending(space: Keyspace, key: bytes, asked: _Reading, after: bytes) ->
     start = next_id(after)
     for id in [] if start is None else group.of_consumer(asked.consumer, start, LAST, asked.count):
         fields = stream.entries.get(id)
-        asked.room -= weight(fields)
+        asked.room -= weight(fields) + asked.pending_bytes
         if asked.room < 0:
             return replies or None
         replies.append([show_id(id), NullArray() if fields is ABSENT else list(fields)])
         _, _, times = group.pending.get(id)
-        group.deliver(id, asked.consumer, space.log_time_ms, times + 1)
+        asked.deliver(space, group, id, times + 1)
     return replies
 
 

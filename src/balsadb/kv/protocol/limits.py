@@ -16,6 +16,8 @@ KEY_BYTES_MAX: Final = 64 * 1024
 """Maximum length of a key. A longer key can't be written, and reads as missing."""
 VALUE_BYTES_MAX: Final = 128 * 1024 * 1024
 """Maximum length of a value or an element, including the result of APPEND and similar commands."""
+CONSUMER_BYTES_MAX: Final = 1_024
+"""Maximum length of a consumer's name from feature level 8 on. Each pending entry stores it twice."""
 LONG_ROOT_BYTES: Final = 32 * 1024
 """Size above which a collection's root record is charged in full to the write budget whenever the collection
 changes, because the record stays in memory until a checkpoint has written it. Only a long element makes a
