@@ -18,6 +18,7 @@ from balsadb.server.clients.dispatch import transaction
 from balsadb.server.clients.dispatch.command_group import names_of
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.clients.dispatch.transaction import (
+    REPORTS_MAX,
     WATCHED_BYTES_MAX,
     WATCHED_KEYS_MAX,
 )
@@ -365,6 +366,23 @@ def test_a_random_key_is_drawn_by_chance_of_the_node(dispatcher):
 def test_scans_are_queued(dispatcher):
     assert dispatch(dispatcher, "MULTI", "HSCAN h 0", "EXEC").writes == []
     assert dispatch(dispatcher, "MULTI", "RANDOMKEY", "EXEC").writes == [argv("EXEC 1"), argv("RANDOMKEY")]
+
+
+@pytest.mark.parametrize(
+    ("line", "is_limited"),
+    [
+        ("COMMAND DOCS", True),
+        ("CLIENT LIST", True),
+        ("CONFIG GET *", True),
+        ("PING", False),
+        ("PUBSUB NUMSUB c", False),
+    ],
+)
+def test_a_transaction_has_a_limited_number_of_reports(dispatcher, line, is_limited):
+    for _ in range(1 + REPORTS_MAX):
+        last = dispatch(dispatcher, line if _ else "MULTI").literals[-1][1]
+    assert last == b"+QUEUED\r\n"
+    assert dispatch(dispatcher, line).literals[-1][1].startswith(b"-ERR too large") == is_limited
 
 
 def test_what_only_one_node_can_answer_is_refused_inside_multi(dispatcher):

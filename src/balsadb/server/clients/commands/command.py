@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Final
 
 from balsadb.kv.commands.describe import describe, describe_subcommand
@@ -77,7 +78,7 @@ def _docs(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
     if len(argv) > NAMES_MAX + 2:
         return _TOO_MANY
     if len(argv) == 2:
-        return MapReply([(command.name.lower(), _doc(command)) for command in _LISTED])
+        return _all_docs()
     pairs: list[tuple[Reply, Reply]] = []
     for name in argv[2:]:
         match _find(name):
@@ -88,6 +89,11 @@ def _docs(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
             case command, subcommand:
                 pairs.append((full_name(command.name, subcommand), _subcommand_doc(command, subcommand)))
     return MapReply(pairs)
+
+
+@cache
+def _all_docs() -> Reply:
+    return MapReply([(command.name.lower(), _doc(command)) for command in _LISTED])
 
 
 def _doc(command: Command) -> Reply:

@@ -12,7 +12,7 @@ from balsadb.kv.commands.subcommands import subcommand_of
 from balsadb.kv.commands.table import Command, Kind
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.command_slots import NO_REVISION
-from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed
+from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed, too_large
 from balsadb.kv.protocol.numbers import is_database
 from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
 from balsadb.kv.protocol.wrappers import is_once, unwrap_once, wrap_transaction
@@ -50,6 +50,13 @@ _SUBCOMMANDS_IN_MULTI: Final = {
 }
 """Like `_LOCAL_IN_MULTI`, for single subcommands. None of them changes the state of a connection, which the
 proxy and `balsadb.redis` could not follow inside a transaction."""
+_REPORTS: Final = frozenset(b"COMMAND INFO LATENCY SLOWLOG".split())
+_REPORTING_SUBCOMMANDS: Final = frozenset(
+    b"CAT CHANNELS GET LIST LOG NODES SHARDCHANNELS SHARDS SLOTS STATS STATUS".split()
+)
+"""The local commands whose cost does not follow from their arguments."""
+REPORTS_MAX: Final = 256
+"""Limit on those in one transaction, since they are answered without a pause."""
 _VERSION_BYTES_MAX: Final = 64
 WATCHED_KEYS_MAX: Final = 65_536
 """Limit on the keys that one connection watches at a time."""
@@ -62,6 +69,7 @@ _ABORTED: Final = ErrorReply(b"EXECABORT Transaction discarded because of previo
 _NOT_IN_MULTI: Final = ErrorReply(b"ERR Command not allowed inside a transaction")
 _WATCH_INSIDE: Final = ErrorReply(b"ERR WATCH inside MULTI is not allowed")
 _TOO_MANY_WATCHED: Final = ErrorReply(b"ERR too many keys are watched; EXEC will do nothing")
+_TOO_MANY_REPORTS: Final = too_large(b"a transaction", REPORTS_MAX, b"reports such as INFO")
 _MULTI_FULL: Final = ErrorReply(
     b"ERR transaction is too large: it may have at most %d commands and %d bytes"
     % (QUEUED_COMMANDS_MAX, QUEUED_BYTES_MAX)
@@ -71,7 +79,7 @@ _MULTI_FULL: Final = ErrorReply(
 class Transaction:
     """Commands between MULTI and EXEC."""
 
-    __slots__ = ("arguments", "commands", "config", "failed", "local", "select", "size", "writes")
+    __slots__ = ("arguments", "commands", "config", "failed", "local", "reports", "select", "size", "writes")
 
     def __init__(self) -> None:
         self.commands: list[list[bytes]] = []
@@ -81,7 +89,7 @@ class Transaction:
         function that returns its reply."""
         self.config: QueuedConfig | None = None
         """None until a CONFIG is queued."""
-        self.size = self.arguments = 0
+        self.size = self.arguments = self.reports = 0
         self.writes = False
         """True when at least one of the commands changes something."""
         self.failed = False
@@ -220,6 +228,11 @@ class Transactions:
             self.current = Transaction()
             self.refuse(group, _MULTI_FULL, argv)
             return
+        if answer is not None and _is_report(command, argv):
+            transaction.reports += 1
+            if transaction.reports > REPORTS_MAX:
+                self.refuse(group, _TOO_MANY_REPORTS, argv)
+                return
         if answer is None:
             transaction.commands.append(argv)
             transaction.writes = transaction.writes or command.kind is _WRITE
@@ -381,6 +394,12 @@ class Transactions:
 
 def _same(reply: Reply) -> Reply:
     return reply
+
+
+def _is_report(command: Command, argv: list[bytes]) -> bool:
+    if command.name in _REPORTS:
+        return True
+    return len(command.subcommands) > 0 and word(argv[1]) in _REPORTING_SUBCOMMANDS
 
 
 def _is_multi(argv: list[bytes]) -> bool:
