@@ -12,8 +12,10 @@ from balsadb.kv.protocol.reply import Publication, Push
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.net.registry import TURN_FLUSHES_MAX
-from balsadb.server.clients.services.fan_out import PIECE_BYTES
+from balsadb.server.clients.net.reply_queue import ReplyQueue
+from balsadb.server.clients.services.fan_out import ENCODED_BYTES_MAX, PIECE_BYTES
 from balsadb.server.clients.services.subscriptions import Kind, Subscriptions
+from balsadb.server.telemetry.counters import CommandCounts
 from server.client_rig import Rig
 
 CHANNELS = b"a", b"ab", b"b"
@@ -63,6 +65,30 @@ def test_a_burst_is_encoded_once_and_queued_in_few_pieces():
 
 
 @pytest.mark.patches
+@pytest.mark.parametrize("kind", [Kind.CHANNEL, Kind.PATTERN])
+@pytest.mark.parametrize("sizes", [[2**20], [20_000] * 50, [10, 2**20, 10]])
+def test_a_turn_encodes_and_writes_a_bounded_amount_whatever_the_fan_out(kind, sizes):
+    queued = {ClientState(number): [] for number in range(200)}
+    subscriptions = Subscriptions(lambda client, data: queued[client].append(data))
+    for number, client in enumerate(queued):
+        subscriptions.subscribe(client, kind, [b"[c%d]*" % number if kind is Kind.PATTERN else b"c"])
+    messages = [Publication(b"c", b"%c" % (65 + at) * size, False) for at, size in enumerate(sizes)]
+    subscriptions.publish(messages)
+    encoded = [one for pieces in queued.values() for one in pieces if isinstance(one, bytes)]
+    assert sum({id(one): len(one) for one in encoded}.values()) < ENCODED_BYTES_MAX + 2**21
+    assert sum(len(one) for one in encoded if len(one) > PIECE_BYTES) < ENCODED_BYTES_MAX + 2**21
+    for client in [*queued][::33]:
+        queue, parts = ReplyQueue(CommandCounts()), []
+        for data in queued[client]:
+            queue.push(data)
+        queue.push(b"+last\r\n")
+        while queue.items:
+            queue.take(parts)
+        words = [b"pmessage", b"[c%d]*" % client.id] if kind is Kind.PATTERN else [b"message"]
+        expected = [encode_reply(Push([*words, b"c", one.content]), False) for one in messages]
+        assert b"".join(parts) == b"".join(expected) + b"+last\r\n"
+
+
 def test_thousands_of_clients_are_written_to_over_several_turns():
     rig = Rig(clients_max=2 * TURN_FLUSHES_MAX + 1)
     clients = [rig.connect() for _ in range(rig.registry.clients_max)]

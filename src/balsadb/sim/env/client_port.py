@@ -25,6 +25,7 @@ from balsadb.server.clients.dispatch.command_group import CommandGroup
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.clients.net.heartbeats import HEARTBEAT_MS
 from balsadb.server.clients.net.reply_queue import ReplyQueue
+from balsadb.server.clients.services.fan_out import Unencoded
 from balsadb.server.telemetry.counters import CommandCounts
 from balsadb.shards.broadcasts import Broadcasts
 from balsadb.shards.reports import directory_of
@@ -95,7 +96,7 @@ class ClientPort(asyncio.Protocol):
             self.registry.subscriptions.forget(self.state)
             self._transport.abort()
 
-    def _push(self, client: ClientState, data: bytes) -> None:
+    def _push(self, client: ClientState, data: bytes | Unencoded) -> None:
         self._replies.push(data)
         self._loop.call_soon(self._advance)
 

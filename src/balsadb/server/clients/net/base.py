@@ -6,6 +6,7 @@ import asyncio
 
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.services.fan_out import Unencoded
 
 
 class Client:
@@ -83,7 +84,7 @@ class Client:
         """Dispatch the commands that were parsed in this client's time slices."""
         raise NotImplementedError
 
-    def push(self, data: bytes, changes: tuple[int, int] | None = None) -> None:
+    def push(self, data: bytes | Unencoded, changes: tuple[int, int] | None = None) -> None:
         """Queue a push message after the client's earlier replies."""
         raise NotImplementedError
 

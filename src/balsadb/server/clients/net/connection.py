@@ -41,6 +41,7 @@ from balsadb.server.clients.net.quick_answers import answer_at_once
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.clients.net.reply_queue import OUTPUT_BYTES_HIGH, ReplyQueue
 from balsadb.server.clients.net.reply_weight import unread_bytes
+from balsadb.server.clients.services.fan_out import Unencoded
 from balsadb.server.telemetry.event_log import event_log
 
 SMALL_INPUT_BYTES: Final = 512
@@ -420,8 +421,11 @@ class ClientConnection(Client):
 
     # ------------------------------------------------------------------ output
 
-    def push(self, data: bytes, changes: tuple[int, int] | None = None) -> None:
+    def push(self, data: bytes | Unencoded, changes: tuple[int, int] | None = None) -> None:
         """Queue a push message after the client's earlier replies, but for those that reflect `changes`."""
+        if not isinstance(data, bytes) and self._replies.unencoded_bytes > PUSHED_BYTES_MAX:
+            self.drop()  # the node can't write to all subscribers as fast as the publishers send
+            return
         self._replies.push(data, changes)
         stall = self._flow.stall
         if stall is not None:

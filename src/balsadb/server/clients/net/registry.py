@@ -32,6 +32,7 @@ from balsadb.server.clients.net.preauth_limit import PreAuthConnections
 from balsadb.server.clients.net.scheduler import HELD_BYTES_HIGH, Scheduler
 from balsadb.server.clients.net.timeouts import Sweeper
 from balsadb.server.clients.services.acl_log import AclLog
+from balsadb.server.clients.services.fan_out import Unencoded
 from balsadb.server.clients.services.hotkeys import KeyFrequency
 from balsadb.server.clients.services.monitors import Monitors
 from balsadb.server.clients.services.pause import Pause
@@ -293,7 +294,7 @@ class ClientRegistry:
         """Return whether the ACL lets a client see a key's name in a BCAST invalidation."""
         return self.may_run(client, [b"EXISTS", key])
 
-    def _push(self, client: ClientState, data: bytes, changes: Changes | None = None) -> None:
+    def _push(self, client: ClientState, data: bytes | Unencoded, changes: Changes | None = None) -> None:
         """Send a client a push message, which may be the invalidation of `changes`."""
         connection = self._connections.get(client.id)
         if connection is not None:

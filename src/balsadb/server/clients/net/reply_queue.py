@@ -12,6 +12,7 @@ from balsadb.resp.encode import encode_pieces, encode_short
 from balsadb.server.clients.commands.pubsub import SUBSCRIBING, delays_subscribing
 from balsadb.server.clients.context.replies import tagged, word
 from balsadb.server.clients.dispatch.command_group import names_of
+from balsadb.server.clients.services.fan_out import Unencoded
 from balsadb.server.telemetry.counters import CommandCounts
 
 _REFUSAL: Final = ErrorReply  # a local alias is faster than an imported name, even in compiled code
@@ -71,7 +72,7 @@ class ReplyQueue:
 
     def __init__(self, counts: CommandCounts) -> None:
         self._counts = counts
-        self.items: list[bytes | Request] = []
+        self.items: list[bytes | Request | Unencoded] = []
         """The queue, in command order: encoded bytes for a locally made reply, else the request to the
         replica."""
         self._announced = b""
@@ -106,6 +107,11 @@ class ReplyQueue:
         head = self.items[0] if self.items else None
         return isinstance(head, Request) and len(_early_replies(head)) > self._cursor
 
+    @property
+    def unencoded_bytes(self) -> int:
+        """The size of the unencoded messages behind the first item."""
+        return sum([len(item) for item in self.items[1:] if isinstance(item, Unencoded)])
+
     def holds_back(self, argv: list[bytes]) -> bool:
         """Tell whether a command must wait for a request in flight."""
         if self.awaited is not None:
@@ -132,7 +138,7 @@ class ReplyQueue:
         self.items.append(request)
         self.unanswered += 1
 
-    def push(self, data: bytes, changes: tuple[int, int] | None = None) -> None:
+    def push(self, data: bytes | Unencoded, changes: tuple[int, int] | None = None) -> None:
         """Queue a push message, ahead of the reply to a command that is still blocked.
 
         Overtaking that reply is safe: the blocked command has read nothing yet, so its reply can't hold data
@@ -187,9 +193,13 @@ class ReplyQueue:
         for head in items:
             if size > OUTPUT_BYTES_HIGH:
                 break
-            if not isinstance(head, Request):
+            if isinstance(head, bytes):
                 parts.append(head)
                 size += len(head)
+            elif not isinstance(head, Request):
+                size += self._take_pieces(self._pieces or head.pieces(), OUTPUT_BYTES_HIGH, parts)
+                if self._pieces is not None:
+                    break
             elif head.replies is None:
                 if head.progress is not None and (early := _early_replies(head)):
                     size += self._encode(head, early, parts)
@@ -263,9 +273,12 @@ class ReplyQueue:
 
     def _encode_long(self, reply: Reply, resp3: bool, parts: list[bytes]) -> int:
         """Encode the next pieces of a long reply; return their size. At its end `_pieces` is None."""
-        pieces, size = self._pieces or encode_pieces(reply, resp3), 0
-        self._pieces = None
         high = OUTPUT_BYTES_HIGH if isinstance(reply, bytes) else STREAMED_BYTES_HIGH
+        return self._take_pieces(self._pieces or encode_pieces(reply, resp3), high, parts)
+
+    def _take_pieces(self, pieces: Iterator[bytes], high: int, parts: list[bytes]) -> int:
+        self._pieces = None
+        size = 0
         for piece in pieces:
             parts.append(piece)
             size += len(piece)

@@ -10,14 +10,15 @@ from collections.abc import Iterable
 
 from balsadb.kv.protocol.reply_size import ITEM_BYTES, held_bytes
 from balsadb.replica.requests.request import Request
+from balsadb.server.clients.services.fan_out import Unencoded
 
 
-def unread_bytes(waiting: Iterable[bytes | Request]) -> tuple[int, int]:
+def unread_bytes(waiting: Iterable[bytes | Request | Unencoded]) -> tuple[int, int]:
     """Return the total bytes of a client's queued replies, and the most that belong to one request."""
     seen: set[int] = set()
     size = largest = 0
     for item in waiting:
-        if isinstance(item, bytes):
+        if not isinstance(item, Request):
             size += ITEM_BYTES + len(item)
         elif item.replies is not None:
             held = sum(held_bytes(reply, seen) for reply in item.replies)

@@ -26,7 +26,7 @@ from balsadb.kv.protocol.reply import ErrorReply, Publication, Push, Reply
 from balsadb.kv.state.ownership import Crossings
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState
-from balsadb.server.clients.services.fan_out import FanOut
+from balsadb.server.clients.services.fan_out import FanOut, Unencoded
 from balsadb.server.clients.services.patterns import Patterns
 
 CHANNELS_MAX: Final = 65_536
@@ -57,8 +57,8 @@ WORDS: Final = {
     Kind.SHARD: (b"ssubscribe", b"sunsubscribe", b"smessage"),
 }
 
-Deliver = Callable[[ClientState, bytes], None]
-"""Queues encoded messages for a client, after its earlier replies."""
+Deliver = Callable[[ClientState, bytes | Unencoded], None]
+"""Queues messages for a client, after its earlier replies."""
 MayHear = Callable[[ClientState, list[bytes]], bool]
 """Checks that a client still has permission for the command by which it subscribed."""
 

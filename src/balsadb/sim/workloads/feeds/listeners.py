@@ -13,6 +13,7 @@ from balsadb.kv.protocol.reply import Publication
 from balsadb.raft.types import Index, NodeId
 from balsadb.resp.decode import ReplyParser
 from balsadb.server.clients.context.client_state import ClientState
+from balsadb.server.clients.services.fan_out import Unencoded
 from balsadb.server.clients.services.subscriptions import Kind, Subscriptions
 from balsadb.sim.env.client_port import ClientPort
 from balsadb.sim.failures import SafetyViolation
@@ -120,8 +121,8 @@ class Listeners(Visitor):
         for listener in self.at(server.id):
             self._check_heard(server, listener)
 
-    def _hear(self, client: ClientState, data: bytes) -> None:
-        for words in ReplyParser().feed(data):
+    def _hear(self, client: ClientState, data: bytes | Unencoded) -> None:
+        for words in ReplyParser().feed(bytes(data)):
             self._check_next(self._listeners[client.id], *cast("list[bytes]", words)[-2:])
 
     def _check_next(self, listener: Listener, channel: bytes, content: bytes) -> None:
