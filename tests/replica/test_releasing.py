@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,6 +11,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.raft.node import Node, Options
 from balsadb.raft.options import Recovered
 from balsadb.raft.types import Configuration, Member
+from balsadb.replica.applying.checkpoints import Checkpoints
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
@@ -74,3 +76,14 @@ def test_small_writes_let_the_log_go_when_their_sectors_have_come_to_the_bound(r
         count += 1
         assert count * SECTOR_BYTES < RELEASE_BYTES * 1.1
     assert count * SECTOR_BYTES > RELEASE_BYTES * 0.7
+
+
+def test_the_log_of_a_restarted_node_is_released_by_a_checkpoint_after_its_replay():
+    """An earlier one would free nothing, so a node that restarts often would keep all of its log."""
+    node = SimpleNamespace(commit_index=5, durable_index=5, stateless=False)
+    machine = StateMachine((1,))
+    checkpoints = Checkpoints(node, machine, ReplicaOptions(release_bytes=RELEASE_BYTES), RELEASE_BYTES)
+    for index in range(1, 6):
+        assert not checkpoints.due
+        machine.apply_empty(index, 1, index)
+    assert checkpoints.due

@@ -46,6 +46,8 @@ class Checkpoints:
         """Total bytes written to the log, including what it held at startup."""
         self._checkpoint_logged_bytes = 0
         """Value of `_logged_bytes` at the newest checkpoint."""
+        self._loaded_index = node.commit_index
+        """A checkpoint before this index would not free the log that was there at startup."""
         self._sending: dict[NodeId, tuple[Index, int, int]] = {}
         """Snapshot transfers by follower: (snapshot index, `_logged_bytes` at the start, snapshot size).
 
@@ -156,7 +158,9 @@ class Checkpoints:
     @property
     def _log_due(self) -> bool:
         """Tell whether the log has grown enough since the newest checkpoint to need compaction."""
-        return self._logged_bytes - self._checkpoint_logged_bytes >= self._release_bytes
+        if self._logged_bytes - self._checkpoint_logged_bytes < self._release_bytes:
+            return False
+        return self._machine.applied_index >= self._loaded_index
 
     def freeze(self) -> Checkpoint | None:
         """Make a checkpoint of what is applied; None when it can't be made now.
@@ -173,7 +177,9 @@ class Checkpoints:
             return None
         if self._log_due and machine.store.checkpoints:
             return None  # backpressure: the log must not grow faster than checkpoints are written
-        self.wanted, self._checkpoint_logged_bytes = False, self._logged_bytes
+        self.wanted = False
+        if machine.applied_index >= self._loaded_index:
+            self._checkpoint_logged_bytes = self._logged_bytes
         return machine.freeze()
 
     def written(self, checkpoint: Checkpoint, tail_first: Index) -> None:
