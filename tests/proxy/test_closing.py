@@ -16,7 +16,7 @@ def test_a_client_with_unread_replies_gets_no_write_error(cluster, node_port, mo
     monkeypatch.setattr(server, "CLOSING_SECONDS", 600.0)
 
     async def converse(ours, theirs):
-        proxy = server.Proxy(server.ProxyConfig([parse_address(cluster.servers[0], "--servers")], ""))
+        proxy = server.Proxy(server.ProxyConfig([parse_address(cluster.servers[0], "--servers")], "./unused"))
         _, served = await proxy.loop.connect_accepted_socket(lambda: server.ClientSocket(proxy), theirs)
         reader, writer = await asyncio.open_connection(sock=ours)
         served.data_received(encoded("INCR n"))

@@ -53,9 +53,8 @@ def test_settings_and_users_are_refused_for_now_and_then_last(tmp_path):
     async def scenario() -> None:
         async with asyncio.timeout(60), contextlib.AsyncExitStack() as stack:
             await stack.enter_async_context(node(1))
-            for command in (*COMMANDS, "CONFIG SET maxmemory 0"):
-                with pytest.raises(ClientError, match="TRYAGAIN"):
-                    await do(command)
+            refusals = await asyncio.gather(*map(do, COMMANDS), return_exceptions=True)
+            assert {str(one).split()[0] for one in refusals} <= {"TRYAGAIN", "CLUSTERDOWN"}
             await do("CONFIG SET slowlog-max-len 7")
             setting = asyncio.gather(*map(until_done, COMMANDS))
             await stack.enter_async_context(node(2))

@@ -3,10 +3,8 @@
 from balsadb.kv.rdb.content import JsonText
 from balsadb.kv.rdb.dumping import dump
 from balsadb.migration.live.copying import is_same
-from balsadb.migration.target import Stored, Target
 from e2e.migration.made_files import FAR_MS, aof, appendonlydir, aux, import_bytes, import_path, key, rdb
 from kv.cbor_documents import CBOR, TEXT, body, payload
-from kv.conftest import Fed
 
 
 def stored_text(client, name):
@@ -34,22 +32,6 @@ def test_an_append_only_file_goes_on_from_such_documents(cluster, new, tmp_path)
     assert stored_text(new, "old") == TEXT.replace(b"[1,-2]", b"[1,-2,3]")
     assert stored_text(new, "restored") == TEXT
     assert stored_text(new, "packed") == b"[0.5,0.1]"
-
-
-def test_a_cluster_at_level_5_gets_a_restore_that_it_accepts():
-    fed = Fed(5)
-
-    class AtLevel5(Target):
-        def run(self, database, commands):
-            replies = [
-                fed.do([word if isinstance(word, bytes) else str(word).encode() for word in command])
-                for command in commands
-            ]
-            assert replies == ["+OK"]
-            return replies
-
-    assert AtLevel5(contact=None, seconds=0).write(0, [Stored(0, b"k", 0, payload(CBOR))]) == {}
-    assert fed.read("JSON.GET k") == TEXT
 
 
 def test_a_live_import_sees_that_a_copy_is_equal():

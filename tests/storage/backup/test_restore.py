@@ -183,9 +183,9 @@ def test_users_and_libraries_come_back(tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("level", "records", "state"),
-    [(0, 2, 3), (3, 3, 6), (4, 4, 7), (5, 5, 8), (6, 6, 9), (7, 7, 10), (8, 8, 11)],
+    [(0, 7, 10), (3, 7, 10), (6, 7, 10), (7, 7, 10), (8, 8, 11)],
 )
-def test_backup_and_state_have_the_oldest_version_that_knows_their_level(tmp_path, level, records, state):
+def test_backup_and_state_keep_their_level_in_the_oldest_served_format(tmp_path, level, records, state):
     make_state(tmp_path / "state", RECORDS, metadata(len(RECORDS), level=level))
     store = StateStore(str(tmp_path / "state"), read_only=True)
     assert write_backup(str(tmp_path / "file"), store, 5).info.state_version == records
