@@ -11,7 +11,7 @@ import pytest
 LISTS = tomllib.loads(Path(__file__).with_name("may_differ.toml").read_text())
 
 
-def pytest_configure():
+def pytest_load_initial_conftests():
     """Put back the internal names that test files import, so that their other tests can run."""
     for old, new in LISTS["moved"].items():
         module, _, name = old.partition(":")
