@@ -19,7 +19,7 @@ from compatibility.releases import LAST, ROOT, sources
 
 HERE = Path(__file__).parent
 OF_THE_INTERFACE = ("client", "proxy", "redis_py", "lua", "kv/commands", "kv/documents", "kv/search")
-OF_THE_PROXYS_PARTS = "abandoned_pops departures forks late_replies outages resends restore workers"
+OF_THE_PROXYS_PARTS = "abandoned_pops closing departures forks late_replies outages resends restore workers"
 INTERNAL = (
     "client/core",
     "client/protocol",
