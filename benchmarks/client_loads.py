@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from balsadb.testing import LocalCluster
-from counted_client import CALLS, DEPTH, KEY
+from counted_client import CALLS, DEPTH, ELEMENTS, KEY, LIST
 from counted_cluster import FOUND, GET, MARK, OK, SET, VALUE, Load
 from harness import BenchError, answers, free_ports, resp_call, split_address
 from kit.waiting import TimedOut, wait_until
@@ -103,6 +103,7 @@ def _started(python: Sequence[str], environment: Mapping[str, str], *arguments: 
     with LocalCluster(1, advertise={1: relay}) as cluster, tempfile.TemporaryFile("w+") as log:
         node = cluster.nodes[1].client_address
         resp_call(node, "SET", KEY, VALUE, seconds=PATIENCE_SECONDS)
+        resp_call(node, "RPUSH", LIST, *ELEMENTS, seconds=PATIENCE_SECONDS)
         with subprocess.Popen(line, 0, env=environment, stdin=pipe, stdout=pipe, stderr=log) as process:
             try:
                 with relaying(relay, node, process.pid):

@@ -27,6 +27,8 @@ from counted_cluster import MARK, VALUE, make_loop
 
 KEY = "key00000"
 DEPTH = 16
+LIST = "list"
+ELEMENTS = [b"event:%d" % number for number in range(1000)]
 
 
 class Library(NamedTuple):
@@ -63,7 +65,7 @@ CALLS = {
     for name, library in LIBRARIES.items()
     for method in (library.write, "get")
     for shape, depth, rounds in (("alone", 1, 32), (f"{DEPTH} pipelined", DEPTH, 4))
-}
+} | {f"{name}: lrange of 1,000": Calls(library, "lrange", 1, 2) for name, library in LIBRARIES.items()}
 
 
 @cache
@@ -74,7 +76,7 @@ def connect(maker: str, server: str) -> Any:
 
 def make_round(calls: Calls, client: Any) -> Callable[[], Any]:
     """Return a function that makes the calls of one round."""
-    arguments = (KEY,) if calls.method == "get" else (KEY, VALUE)
+    arguments = {"get": (KEY,), "lrange": (LIST, 0, -1)}.get(calls.method, (KEY, VALUE))
 
     def pipelined() -> Any:
         batch = client.pipeline(**calls.library.pipeline_options)
@@ -88,7 +90,7 @@ def make_round(calls: Calls, client: Any) -> Callable[[], Any]:
 async def run(calls: Calls, server: str) -> None:
     """Run the rounds of a load, and check their results."""
     one_round = make_round(calls, connect(calls.library.maker, server))
-    result = {"get": VALUE, "put": None, "set": True}[calls.method]
+    result = {"get": VALUE, "lrange": ELEMENTS, "put": None, "set": True}[calls.method]
     expected = [result] * calls.depth if calls.depth > 1 else result
     for _ in range(calls.rounds):
         found = await one_round() if calls.library.is_async else one_round()

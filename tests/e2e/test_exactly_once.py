@@ -21,7 +21,7 @@ from cutting_proxy import CuttingProxy
 from e2e.load import expected, read_everywhere
 from kit.waiting import until
 from local_proxy import local_proxy
-from redis_py.direct import count_direct_commands
+from redis_py.direct import count_direct_commands, in_pipeline
 
 BENCHMARK = Path(__file__).parents[2] / "benchmarks" / "exactly_once.py"
 CALL_SECONDS = 100
@@ -44,10 +44,22 @@ class Writer:
         while not self.is_done:
             token = f"{self.acknowledged},"
             length += len(token)
-            reply = await self._client.append(self.key, token)
+            reply = await self._append(token)
             assert reply >= length, f"a write to {self.key} was lost"
             assert reply <= length, f"a write to {self.key} ran twice"
             self.acknowledged += 1
+
+    async def _append(self, token: str) -> int:
+        """Take turns with each kind of call that `balsadb.redis` sends directly."""
+        client, kind = self._client, self.acknowledged % 4
+        if isinstance(client, Clerk) or kind == 0:
+            return await client.append(self.key, token)
+        if kind == 1:
+            return await client.eval("return redis.call('APPEND', KEYS[1], ARGV[1])", 1, self.key, token)
+        halves = [("APPEND", self.key, half) for half in (token[:1], token[1:])]
+        _, length, value = await in_pipeline(client, *halves, ("GET", self.key), atomic=kind == 2)
+        assert len(value) == length
+        return length
 
 
 async def progress(writers: list[Writer]) -> None:

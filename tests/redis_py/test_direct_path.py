@@ -1,10 +1,11 @@
-"""A lone quick command goes straight to the socket, and a program can't tell."""
+"""Data commands, short pipelines and transactions go straight to the socket, and a program can't tell."""
 
 from __future__ import annotations
 
 import asyncio
 import inspect
 import os
+import random
 import time
 from contextlib import asynccontextmanager
 from functools import partial
@@ -14,11 +15,11 @@ import redis
 
 import balsadb.redis.asyncio
 from balsadb.client import ClerkOptions
-from balsadb.redis import Redis, failover, sockets
+from balsadb.redis import Redis, failover, parsers, sockets
 from balsadb.redis.errors import OutcomeUnknown
 from balsadb.testing import LocalCluster
 from kit.waiting import wait_until
-from redis_py.direct import count_direct_commands
+from redis_py.direct import CALLS, count_direct_commands, in_pipeline
 
 pytestmark = pytest.mark.slow
 
@@ -33,8 +34,16 @@ PLAIN = [
     ("ZADD", "z", 1.5, "m"),
     ("ZSCORE", "z", "m"),
     ("SETRANGE", "large", 200_000, "!"),
+    ("GET", "large"),
+    ("HSET", "h", "f", "ä", "g", ""),
+    ("HGETALL", "h"),
+    ("RPUSH", "l", *range(300)),
+    ("LRANGE", "l", 0, -1),
+    ("ZRANGE", "z", 0, -1, "WITHSCORES"),
+    ("EVAL", "redis.setresp(3) return {false, redis.call('INCR', KEYS[1]), {ok='ä'}}", 1, "n"),
+    ("EVAL", "redis.setresp(3) return false", 0),
 ]
-UNUSUAL = [("INCR", "a"), ("GET", "z"), ("GET",), ("GET", "large")]
+UNUSUAL = [("INCR", "a"), ("GET", "z"), ("GET",), ("EVALSHA", "0" * 40, 0), ("NOSUCH", "a")]
 
 
 @pytest.fixture(scope="module")
@@ -49,7 +58,7 @@ def direct(monkeypatch):
     """The counts, which don't depend on the machine's speed."""
     monkeypatch.setattr(sockets, "ClerkOptions", partial(ClerkOptions, discover=False, prefer_leader=False))
     monkeypatch.setattr("balsadb.redis.connection.DIRECT_SECONDS", 5)
-    monkeypatch.setattr(failover, "DIRECT_SECONDS", 5)
+    monkeypatch.setattr("balsadb.redis.direct.DIRECT_SECONDS", 5)
     return count_direct_commands(monkeypatch)
 
 
@@ -96,6 +105,70 @@ def test_replies_are_those_of_redis_py(node, direct, kind, protocol, decodes):
     assert asyncio.run(replies(redis.Redis)) == asyncio.run(replies(kind))
     assert direct.sent == len(PLAIN + UNUSUAL + PLAIN)
     assert len(PLAIN) < direct.answered <= 2 * len(PLAIN)  # a heartbeat may precede a reply
+
+
+def comparable(reply):
+    if isinstance(reply, Exception):
+        return type(reply), str(reply)
+    return [comparable(one) for one in reply] if isinstance(reply, list) else reply
+
+
+@BOTH
+@pytest.mark.parametrize("has_hiredis", [False, True])
+@pytest.mark.parametrize("protocol", [2, 3] if redis.VERSION >= (5,) else [None])
+def test_so_are_those_to_random_pipelines_and_transactions(
+    node, direct, kind, protocol, has_hiredis, monkeypatch
+):
+    """DUMP's reply is never decoded, and that of the last GET can't be."""
+    monkeypatch.setattr(parsers, "HIREDIS_AVAILABLE", has_hiredis and parsers.HIREDIS_AVAILABLE)
+    settings = {"decode_responses": True} | ({"protocol": protocol} if protocol else {})
+
+    async def call(client, rng):
+        pipe = client.pipeline(transaction=rng.random() < 0.4)
+        for words in rng.choices(
+            [*PLAIN * 3, *UNUSUAL, ("DUMP", "a"), ("GET", "binary")], k=rng.randint(1, 4)
+        ):
+            pipe.dump("a") if words[0] == "DUMP" else pipe.execute_command(*words)
+        try:
+            replies = pipe.execute(raise_on_error=False)
+            return comparable(await replies if inspect.isawaitable(replies) else replies)
+        except (redis.ResponseError, UnicodeDecodeError) as error:
+            await ask(client, "SET", "binary", b"\xff")  # this opens any new connection
+            return type(error)
+
+    async def replies(kind):
+        async with connected(kind, node, **settings) as client:
+            await ask(client, "SET", "binary", b"\xff")
+            direct.sent = direct.answered = 0
+            rng = random.Random(1)
+            return [await call(client, rng) for _ in range(300)]
+
+    assert asyncio.run(replies(redis.Redis)) == asyncio.run(replies(kind))
+    assert direct.sent > direct.answered > 100
+
+
+def test_a_write_does_not_overtake_the_retry_of_a_read_before_it(r, direct):
+    direct.sent = 0
+    assert in_pipeline(r, ("KEYS", "a"), ("SET", "a", "A")) == [[], True]
+    assert not direct.sent
+
+
+def test_a_reply_that_is_not_read_is_not_that_of_the_next_call(r, direct):
+    connection = (
+        r.connection_pool.get_connection("GET")
+        if redis.VERSION < (5, 3)
+        else r.connection_pool.get_connection()
+    )
+    direct.answered = 0
+    connection.send_packed_command(connection.pack_commands([("INCR", "n")] * 3))
+    assert connection.read_response() == 1
+    connection.send_command("GET", "n")
+    assert [connection.read_response() for _ in range(3)] == [2, 3, b"3"]
+    connection.send_packed_command(connection.pack_commands([("INCR", "n")] * 3))
+    assert connection.read_response() == 4
+    assert direct.answered
+    r.connection_pool.release(connection)
+    assert r.incr("n") == 7
 
 
 def test_commands_that_are_sent_before_a_reply_is_read_keep_their_order(r, direct):
@@ -163,18 +236,21 @@ def test_a_forked_child_does_not_use_the_socket_or_the_session_of_its_parent(r, 
     assert r.incr("n") == 3
 
 
-def test_a_cancelled_call_leaves_no_reply_for_the_next(node, direct):
+@pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
+def test_a_cancelled_call_leaves_no_reply_for_the_next(node, direct, call):
     async def main():
         async with connected(balsadb.redis.asyncio.Redis, node) as client:
             await client.mset({"a": "A", "b": "B"})
+            await call(client, "n")
             direct.sent = 0
-            task = asyncio.create_task(client.get("a"))
-            while not direct.sent:  # noqa: ASYNC110
+            task = asyncio.create_task(call(client, "n"))
+            while not (direct.sent or task.done()):  # noqa: ASYNC110
                 await asyncio.sleep(0)
             task.cancel()
             await asyncio.wait([task])
             assert task.cancelled()
             assert await client.get("b") == b"B"
+            assert await client.get("n") in (b"1", b"2")
 
     asyncio.run(main())
 

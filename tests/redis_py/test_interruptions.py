@@ -11,11 +11,11 @@ import pytest
 from redis import ResponseError
 
 from balsadb.redis import Redis
-from redis_py.direct import count_direct_commands
+from redis_py.direct import CALLS, count_direct_commands
 
 pytestmark = pytest.mark.slow
 
-DIRECT_FILES = "balsadb/redis/connection.py", "balsadb/redis/failover.py", "shard/direct.py"
+DIRECT_FILES = "balsadb/redis/connection.py", "balsadb/redis/failover.py", "redis/inbox.py", "/direct.py"
 
 
 class TimeLimit(Exception):
@@ -56,19 +56,21 @@ def test_the_next_call_gets_its_own_reply(url, command):
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.filterwarnings("ignore:Exception ignored.*generator")
-@pytest.mark.parametrize("command", [("INCR", "n"), pytest.param(("INCR", "a"), marks=pytest.mark.long)])
-def test_and_after_any_line_of_the_direct_path(url, command, monkeypatch):
-    """The second command fails, so the core takes it over."""
+@pytest.mark.parametrize("key", ["n", pytest.param("a", marks=pytest.mark.long)])
+@pytest.mark.parametrize("kind", CALLS)
+def test_and_after_any_line_of_the_direct_path(url, kind, key, monkeypatch):
+    """The second key can't be incremented, so the core takes the call over."""
     direct = count_direct_commands(monkeypatch)
     counts = itertools.count(1)
 
     def call():
         with contextlib.suppress(ResponseError):
-            r.execute_command(*command)
+            CALLS[kind](r, key)
 
     with Redis.from_url(url) as r:
-        r.mset({"a": "A", "b": "B"})
+        r.mset({"a": "A", "b": "B", "large": bytes(100_000)})
         for number in itertools.count(1):
+            CALLS["transaction"](r, "first")  # the first one of a connection is not sent directly
             before = direct.answered
             while direct.answered == before:
                 assert r.incr("count") == next(counts)

@@ -7,6 +7,8 @@ import pytest
 from balsadb.errors import ProtocolError
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.resp import frames
+from balsadb.resp.decode import ReplyParser
+from balsadb.resp.encode import encode_reply
 from balsadb.resp.frames import ReplyFramer
 
 LEAVES = b"+OK|:-7|_|#t|,1.5|(123|$-1|*-1|*0|$0\r\n|$6\r\n\r\n*1\r\n|=7\r\ntxt:abc".split(b"|")
@@ -32,13 +34,23 @@ def test_replies_come_out_as_they_went_in():
         assert framer.buffered_bytes == 0
 
 
-def test_one_reply_is_told_from_a_part_from_more_and_from_a_push():
+def test_runs_of_strings_are_framed_and_parsed_as_single_values_are():
     rng = random.Random(0)
-    for reply in [draw(rng) for _ in range(100)]:
-        data = reply + draw(rng)
-        ends = [end for end in range(1, len(data) + 1) if frames.is_one_reply(data[:end])]
-        assert ends == ([] if reply.startswith(b">") else [len(reply)])
-    assert not any(map(frames.is_one_reply, [b"-ERR no\r\n", b"HTTP/1.1 400\r\n", b"+", b"$-2\r\n"]))
+    odd = [None, 7, b"", b"\r\n", b"a\r\n$1\r\nb", b"$1", b"\r", bytes(9000), [b"x"] * 7]
+    for _ in range(300):
+        share = rng.choice([0, 0.001, 0.1])
+        values = [
+            [rng.choice(odd) if rng.random() < share else bytes(rng.randrange(40)) for _ in range(length)]
+            for length in rng.choices([0, 5, 6, 7, 50, 3000], [5, 5, 5, 5, 5, 1], k=3)
+        ]
+        values.insert(rng.randrange(4), b"lone")
+        replies = [encode_reply(value, False) for value in values]
+        data, size = b"".join(replies), rng.choice([7, 100, 4096, 10**6])
+        for reader, wanted in (ReplyFramer(), replies), (ReplyParser(), values):
+            assert [
+                one for at in range(0, len(data), size) for one in reader.feed(data[at : at + size])
+            ] == wanted
+            assert reader.buffered_bytes == 0
 
 
 def test_only_an_outermost_error_is_decoded():

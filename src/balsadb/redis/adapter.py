@@ -20,7 +20,7 @@ from balsadb.client.core.call import Address
 from balsadb.client.failover.state import ConnectionState
 from balsadb.redis.carrier import Carrier
 from balsadb.redis.failover import LISTENING, TIMEOUT, Conversation
-from balsadb.redis.parsers import adapted, decode_strings, decoder
+from balsadb.redis.parsers import Reader, adapted, make_reader
 from balsadb.redis.settings import locate
 from balsadb.redis.sockets import Setup, choose_options
 from balsadb.util.values import read_flag
@@ -60,7 +60,6 @@ class FailOver(Base):
         setup = Setup(self._servers, options, has_breaker, self._carrier, make_another)
         self.pid = os.getpid()
         super().__init__(**settings)
-        self._decode_frame = decoder(self._parser.parse_error)
         # The reference is weak, since redis-py closes a connection when the program drops it.
         self._own_conversation = Conversation(setup, weakref.proxy(self), self._patience)
         self._weak_self = weakref.ref(self)
@@ -106,11 +105,10 @@ class FailOver(Base):
         argv[:1] = argv[0].split()
         return argv
 
-    def _decode(self, frame: bytes, keeps_bytes: bool) -> Any:
-        reply = self._decode_frame(frame)
-        if keeps_bytes or not self.encoder.decode_responses:
-            return reply
-        return decode_strings(reply, self.encoder.decode)
+    def _make_reader(self) -> Reader:
+        encoder = self.encoder
+        encoding = encoder.encoding if encoder.decode_responses else None
+        return make_reader(self._parser.parse_error, encoding, encoder.encoding_errors)
 
     def _push_handler(self, reply: Any) -> Any:
         """Return the program's function for a message, if it has set one."""

@@ -15,6 +15,7 @@ from balsadb.redis.adapter import FailOver, Packed
 from balsadb.redis.carrier import AsyncCarrier
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Client, Pool
+from balsadb.redis.parsers import INCOMPLETE
 from balsadb.util.text_file import stamps
 
 __all__ = [
@@ -63,17 +64,21 @@ class AsyncFailOver(FailOver):
         """Send a command; `read_response` returns its reply."""
         if self._is_handshake(args):
             await super().send_command(*args, **options)
-        elif data := self._conversation.begin_directly(argv := self._split(args)):
-            self._write(memoryview(data), 0)
         else:
-            await self._conversation.send([argv])
+            await self._send([self._split(args)])
 
     async def send_packed_command(self, command: Any, check_health: bool = True) -> None:
         """Send commands packed by `pack_commands`."""
         if isinstance(command, Packed):
-            await self._conversation.send(command)
+            await self._send(command)
         else:
             await super().send_packed_command(command, check_health=False)
+
+    async def _send(self, commands: list[list[bytes]]) -> None:
+        if data := self._conversation.begin_directly(commands):
+            self._write(memoryview(data), 0)
+        else:
+            await self._conversation.send(commands)
 
     async def can_read(self, timeout: float = 0) -> bool:  # noqa: ASYNC109
         """Tell whether a reply or message is there. A pool asks that before it lends a connection."""
@@ -94,8 +99,10 @@ class AsyncFailOver(FailOver):
         if self._is_busy:
             return await super().read_response(disable_decoding, *args, **options)
         timeout = args[0] if args else options.get("timeout")
-        if timeout is None and (data := await self._conversation.read_directly()):
-            return self._decode(data, disable_decoding)
+        if timeout is None:
+            reply = await self._conversation.read_directly(not disable_decoding)
+            if reply is not INCOMPLETE:
+                return reply
         subscriber = options.get("disconnect_on_error") is False
         reply = await self._conversation.read(timeout, subscriber, disable_decoding)
         return await handler(reply) if (handler := self._push_handler(reply)) else reply

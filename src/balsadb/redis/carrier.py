@@ -121,7 +121,8 @@ class BlockingCarrier(Carrier):
         if sock is None:
             raise redis.ConnectionError("another thread has closed the connection")
         try:
-            sock.settimeout(seconds)
+            if sock.gettimeout() != seconds:
+                sock.settimeout(seconds)
             data: bytes = sock.recv(READ_BYTES)
         except NOT_READY as error:
             pass_on_interruption(error)

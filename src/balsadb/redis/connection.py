@@ -19,11 +19,12 @@ from balsadb.client.core.session import LONG_TIMEOUT
 from balsadb.errors import UsageError
 from balsadb.redis import rq_worker
 from balsadb.redis.adapter import FailOver, Packed
-from balsadb.redis.carrier import NOT_READY, READ_BYTES, BlockingCarrier, poll
-from balsadb.redis.failover import DIRECT_SECONDS
+from balsadb.redis.carrier import NOT_READY, BlockingCarrier, poll
+from balsadb.redis.direct import DIRECT_SECONDS
 from balsadb.redis.interruptions import pass_on_interruption
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Pool
+from balsadb.redis.parsers import INCOMPLETE
 from balsadb.redis.settings import split_query
 
 WRITE_BYTES_MAX: Final = 256 * 1024
@@ -31,15 +32,6 @@ WRITE_BYTES_MAX: Final = 256 * 1024
 
 
 run: Final = BlockingCarrier.run
-
-
-def _receive(sock: socket.socket | None) -> bytes:
-    """Return what arrives within the socket's timeout."""
-    try:
-        return b"" if sock is None else sock.recv(READ_BYTES)
-    except OSError as error:
-        pass_on_interruption(error)
-        return b""  # the core waits on, or finds the connection closed
 
 
 class Never(Retry):
@@ -98,20 +90,20 @@ class Blocking(FailOver):
         """Send a command; `read_response` returns its reply."""
         if self._is_handshake(args):
             super().send_command(*args, **options)
-        elif not self._send_directly(argv := self._split(args)):
-            self._do(self._conversation.send([argv]))
+        elif not self._send_directly(commands := [self._split(args)]):
+            self._do(self._conversation.send(commands))
 
     def send_packed_command(self, command: Any, check_health: bool = True) -> None:
         """Send commands packed by `pack_commands`."""
-        if isinstance(command, Packed):
-            self._do(self._conversation.send(command))
-        else:
+        if not isinstance(command, Packed):
             super().send_packed_command(command, check_health=False)
+        elif not self._send_directly(command):
+            self._do(self._conversation.send(command))
 
     def can_read(self, timeout: float | None = 0) -> bool:
         """Tell whether a reply or message is there, or arrives within `timeout` seconds."""
-        direct = self._own_conversation.direct
-        if direct is not None and direct.command is None and timeout == 0:
+        conversation = self._own_conversation
+        if conversation.direct is not None and timeout == 0 and not conversation.is_awaited:
             descriptor = -1 if self._sock is None else self._sock.fileno()
             if descriptor >= 0 and not poll([descriptor], 0):
                 return False
@@ -131,11 +123,12 @@ class Blocking(FailOver):
 
     def read_response(self, disable_decoding: bool = False, **options: Any) -> Any:
         """Return the next reply, or raise it if it is an error."""
-        conversation = self._own_conversation
-        if (direct := conversation.direct) is not None and direct.command is not None:
+        if self._own_conversation.direct is not None:
             try:
-                if conversation.is_direct_reply(data := _receive(self._sock)):
-                    return self._decode(data, disable_decoding)
+                if (
+                    reply := run(self._own_conversation.read_directly(not disable_decoding))
+                ) is not INCOMPLETE:
+                    return reply
             except BaseException as error:
                 run(self._conversation.recover(error))
                 raise
@@ -145,11 +138,11 @@ class Blocking(FailOver):
         reply = self._do(self._conversation.read(None, subscriber, disable_decoding))
         return handler(reply) if (handler := self._push_handler(reply)) else reply
 
-    def _send_directly(self, argv: list[bytes]) -> bool:
-        """Write a lone quick command straight to the socket, and tell whether that was allowed."""
+    def _send_directly(self, commands: list[list[bytes]]) -> bool:
+        """Write data commands straight to the socket, and tell whether that was allowed."""
         sock = self._sock
         try:
-            if sock is None or not (data := self._own_conversation.begin_directly(argv)):
+            if sock is None or not (data := self._own_conversation.begin_directly(commands)):
                 return False
             try:
                 if sock.gettimeout() != DIRECT_SECONDS:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from collections import deque
 from collections.abc import Callable
 from math import inf
 from threading import get_ident
@@ -14,7 +13,6 @@ import redis
 
 from balsadb.client.core.shard.direct import DirectPath
 from balsadb.client.failover.connection import FailoverConnection
-from balsadb.client.failover.pipeline import direct_command
 from balsadb.client.failover.policy import Policy
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
 from balsadb.client.protocol.encoding import NOTHING
@@ -31,7 +29,10 @@ from balsadb.errors import (
 from balsadb.redis import rq_worker
 from balsadb.redis.breaker import watch_over
 from balsadb.redis.carrier import Endpoint
+from balsadb.redis.direct import DIRECT_SECONDS, receive_directly
 from balsadb.redis.errors import WaitUnknown, translate
+from balsadb.redis.inbox import Inbox
+from balsadb.redis.parsers import Reader
 from balsadb.redis.sockets import BLOCKED_SECONDS, Driver, Setup, outlasting
 
 TIMEOUT: Final = 10.0
@@ -41,8 +42,6 @@ ABSENCE: Final = 1.0
 
 This keeps pending calls from timing out although their replies are already in the socket buffer.
 """
-DIRECT_SECONDS: Final = 0.05
-"""How long a caller waits for a reply on the direct path, before the core takes the command over."""
 LISTENING: Final = frozenset([*SUBSCRIBING, b"MONITOR"])
 
 _INVALIDATION: Final = b">2\r\n$10\r\ninvalidate\r\n"
@@ -53,7 +52,7 @@ class Owner(Endpoint, Protocol):
 
     _connect_callbacks: list[Any]
 
-    def _decode(self, frame: bytes, keeps_bytes: bool) -> Any: ...
+    def _make_reader(self) -> Reader: ...
 
 
 class Conversation:
@@ -83,7 +82,7 @@ class Conversation:
         self._policy = Policy(driver.core, self._timeout, waits_for_room=rq_worker.is_calling)
         self._commands = FailoverConnection(state, self._policy, driver.cluster.by_id)
         self._unanswered: list[list[bytes]] | None = None  # the latest commands, until a reply is read
-        self._inbox: deque[bytes] = deque()  # the replies and messages that the program has yet to read
+        self._inbox = Inbox(lambda: self._owner._make_reader())
         self.is_listening = False
         """Whether the program has subscribed or monitors, or reads as a subscriber does."""
         self._gives_up_at = inf  # when a subscriber that has no server gets an error
@@ -115,9 +114,11 @@ class Conversation:
     def is_awaited(self) -> bool:
         """Tell whether a reply is still to be read."""
         if (direct := self.direct) is not None:
-            return direct.command is not None
+            return bool(direct.commands or self._inbox.ready)
         commands = self._commands
-        return not self.is_listening and (bool(self._inbox) or commands.has_ended or not commands.is_idle)
+        return not self.is_listening and (
+            bool(self._inbox.frames) or commands.has_ended or not commands.is_idle
+        )
 
     @property
     def is_tracking(self) -> bool:
@@ -126,56 +127,47 @@ class Conversation:
 
     # ------------------------------------------------------------------ the direct path
 
-    def begin_directly(self, argv: list[bytes]) -> bytes:
-        """Return a lone quick command for the caller to write to the socket; nothing if it is for `send`."""
-        command = direct_command(argv)
+    def begin_directly(self, commands: list[list[bytes]]) -> bytes:
+        """Return data commands for the caller to write to the socket; nothing if they are for `send`."""
         driver = self.driver
-        if command is None or driver.pid != os.getpid():
+        if self._inbox.ready or driver.pid != os.getpid():
             return b""
         with driver.lock:
             now = monotonic()
             driver.cluster.refresh()
             if self.direct is None and self._is_at_rest:
                 self.direct = self._commands.direct_path(now)
-            data = b"" if self.direct is None else self.direct.send(command, now)
+            data = b"" if self.direct is None else self._commands.send_directly(self.direct, commands, now)
         if data:
-            self._unanswered = [argv]
+            self._unanswered = commands
         return data
 
     @property
     def _is_at_rest(self) -> bool:
-        is_busy = self._inbox or self._reader or self._connecting or self.driver.has_work
+        is_busy = self._inbox.frames or self._reader or self._connecting or self.driver.has_work
         return not (is_busy or self.is_listening) and self._timeout > DIRECT_SECONDS
 
-    def is_direct_reply(self, data: bytes | None) -> bool:
-        """Tell whether what has arrived answers that command. If not, `read` goes on with it."""
-        with self.driver.lock:
-            if not (data and self.direct is not None and self.direct.received(data, monotonic())):
-                return False
-        self._unanswered = None
-        return True
-
-    async def read_directly(self) -> bytes | None:
-        """Return that reply from a stream of asyncio, if it arrives soon."""
-        if self.direct is None or self.direct.command is None:
-            return None
-        try:
-            data = await self.driver.main.read(DIRECT_SECONDS)
-        except OSError:  # the stream raises it again
-            return None
-        except BaseException:
-            await self.end("a call was interrupted")
-            raise
-        return data if self.is_direct_reply(data) else None
+    async def read_directly(self, decodes: bool) -> Any:
+        """Return the next reply on the direct path. After `INCOMPLETE`, `read` goes on."""
+        direct = self.direct
+        if direct is not None and direct.commands and self._unanswered is not None:
+            try:
+                if await receive_directly(direct, self.driver, self._inbox, len(self._unanswered), decodes):
+                    self._unanswered = None
+            except BaseException:
+                await self.end("a call was interrupted")
+                raise
+        return self._inbox.take_ready(decodes)
 
     def leave_direct_path(self) -> None:
-        """Return to the core, which takes over a command in flight."""
+        """Return to the core, which takes over the commands in flight."""
         with self.driver.take_over_lock():
             direct = self.direct
             self.direct = None
             if direct is None:
                 return
             self._left_at = direct.used_at
+            self._inbox.leave_direct_path()
             self._commands.take_over(direct, monotonic())
             if not self._commands.is_idle:
                 self._catch_up(BLOCKED_SECONDS)  # a blocked event loop may have left the reply unread
@@ -225,7 +217,11 @@ class Conversation:
             await self.restart(self._owner._initial_state())
         if self.direct is not None:
             self.leave_direct_path()
-        if self._commands.has_ended and self._commands.is_idle and not (self._inbox or self.is_listening):
+        if (
+            self._commands.has_ended
+            and self._commands.is_idle
+            and not (self._inbox.frames or self.is_listening)
+        ):
             await self.end("the connection has ended")  # such as after QUIT
         if self._owner._connect_callbacks and not self._reader and self.needs_server():
             await self.connect()  # a `PubSub` first subscribes to its other channels again
@@ -243,7 +239,7 @@ class Conversation:
         elif self.is_listening:
             goes_on = connection.state.hears or not connection.is_idle or last == b"PING"
             self.is_listening = goes_on and last != b"RESET"
-        if self._policy.has_written and connection.is_idle and not self._inbox:
+        if self._policy.has_written and connection.is_idle and not self._inbox.frames:
             self._policy.has_written = False
         connection.enqueue(commands)
         self._unanswered = commands
@@ -264,7 +260,7 @@ class Conversation:
 
     def _has_reply(self) -> bool:
         """Tell whether `read` would return or raise at once."""
-        if self._inbox:
+        if self._inbox.frames:
             return True
         commands = self._commands
         return commands.is_idle and (commands.has_ended or not self.is_listening)
@@ -278,7 +274,7 @@ class Conversation:
             self._raise_unseen()
         if subscriber and not self.is_awaited:
             self.is_listening = True
-        if not self._inbox:
+        if not self._inbox.frames:
             self._catch_up()
             await self._until(self._has_reply, inf if seconds is None else seconds)
         return self._has_reply()
@@ -287,12 +283,12 @@ class Conversation:
         """Return the next reply or message, or raise it if it is an error; None if none arrives in time."""
         if not await self.await_reply(seconds, subscriber):
             return None
-        if not self._inbox:
+        if not self._inbox.frames:
             await self._raise_or_repeat()
             return await self.read(seconds, subscriber, keeps_bytes)
         self._unanswered = None
         try:
-            reply = self._owner._decode(self._inbox.popleft(), keeps_bytes)
+            reply = self._inbox.take_frame(not keeps_bytes)
         except BaseException:
             if not subscriber:  # redis-py reads no further replies of this pipeline
                 await self.end("a reply could not be decoded")
@@ -431,12 +427,12 @@ class Conversation:
         commands.advance(now)
         for frame in commands.take_ready():
             if self.is_listening or not frame.startswith(_INVALIDATION):
-                self._inbox.append(frame)
+                self._inbox.frames.append(frame)
             elif self.on_invalidation is not None:
                 self.on_invalidation(frame)
         wake_at = self._check_subscriber(now) if self.is_listening else commands.repeat_at
         supervisor = self._supervisor
-        if supervisor is None or self._inbox:
+        if supervisor is None or self._inbox.frames:
             return wake_at
         return min(wake_at, supervisor(now, self.is_listening))
 

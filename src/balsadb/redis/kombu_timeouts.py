@@ -112,14 +112,14 @@ class Timed(Blocking):
     def _seconds_per_call(self) -> float:
         return self.socket_timeout or TIMEOUT
 
-    def _send_directly(self, argv: list[bytes]) -> bool:
-        # If the core takes the command over, that happens in `_do`, and so with this caller's timeout.
+    def _send_directly(self, commands: list[list[bytes]]) -> bool:
+        # If the core takes the commands over, that happens in `_do`, and so with this caller's timeout.
         shared = budget.get()
         if shared is not None and self._servers in shared.timeouts:
             return False
         if not self.is_awaited:
             self._begun = monotonic()
-        return super()._send_directly(argv)
+        return super()._send_directly(commands)
 
     def _do[T](self, work: Coroutine[Any, Any, T]) -> T:
         if self._is_busy:

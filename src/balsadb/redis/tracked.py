@@ -7,7 +7,7 @@ from typing import Any
 
 import redis
 
-from balsadb.redis.parsers import decoder
+from balsadb.redis.parsers import make_reader, read_frame
 
 
 class TrackedConnection:
@@ -20,10 +20,10 @@ class TrackedConnection:
 
     def __init__(self, pool: Any, invalidate: Callable[[list[bytes] | None], None]) -> None:
         """`invalidate` gets the keys that have changed, or None if any may have."""
-        decode = decoder(redis.ResponseError)
+        reader = make_reader(redis.ResponseError)
         self._connection = pool.connection_class(**pool.connection_kwargs)
         self._conversation = self._connection._conversation
-        self._conversation.on_invalidation = lambda frame: invalidate(decode(frame)[1])
+        self._conversation.on_invalidation = lambda frame: invalidate(read_frame(reader, frame, False)[1])
         self._moves = -1
 
     def open(self) -> None:

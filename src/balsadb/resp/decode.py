@@ -14,7 +14,7 @@ from typing import Final
 
 from balsadb.errors import ProtocolError
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Status
-from balsadb.resp.header import CRLF_BYTES, HEADERS, parse_number
+from balsadb.resp.header import CRLF_BYTES, HEADERS, RUN_VALUES_MIN, WINDOW_BYTES, parse_number, take_strings
 
 BULK_BYTES_MAX: Final = 512 * 1024 * 1024
 """Maximum size of one string or error in a reply; well above the largest value that can be stored."""
@@ -25,8 +25,6 @@ REPLY_VALUES_MAX: Final = 100_000_000
 DEPTH_MAX: Final = 160
 """Maximum nesting depth of aggregates; above the 100 levels that a script may return."""
 
-_WINDOW_BYTES: Final = 64 * 1024
-"""Maximum bytes that the fast path splits into lines at once."""
 _SIMPLE: Final[dict[bytes, Reply]] = {
     b"+OK": OK,
     b"$-1": None,
@@ -97,21 +95,43 @@ class ReplyParser:
         """Take a piece of input and return the replies that it completes. Raises ProtocolError."""
         replies: list[Reply] = []
         position, end = 0, len(data)
+        run_from = 0  # a window that is no run of strings is split only once
         while position < end:
-            stop = min(end, position + _WINDOW_BYTES)
+            stop = min(end, position + WINDOW_BYTES)
             if not (self._held or self._stack or self._bulk_left):
                 position += _parse_lines(data[position:stop], replies)
             while position < end:
+                if position >= run_from and self._awaits_run():
+                    after = self._take_run(data, position)
+                    run_from = after if after > position else position + WINDOW_BYTES
+                    position = after
+                    continue
                 position = self._step(data, position, replies)
                 if position >= stop and not (self._held or self._stack or self._bulk_left):
                     break
         return replies
 
+    def _awaits_run(self) -> bool:
+        """Tell whether the next line begins one of many more elements."""
+        stack = self._stack
+        return bool(stack) and stack[-1].left >= RUN_VALUES_MIN and not (self._held or self._bulk_left)
+
+    def _take_run(self, data: bytes, position: int) -> int:
+        """Consume short strings of the innermost aggregate, but not its last; return the next position."""
+        innermost = self._stack[-1]
+        strings, after = take_strings(data, position, innermost.left - 1)
+        innermost.items.extend(strings)
+        innermost.left -= len(strings)
+        self._bytes += after - position
+        if self._bytes > REPLY_BYTES_MAX:
+            raise ProtocolError("a reply is too long")
+        return after
+
     def _step(self, data: bytes, position: int, replies: list[Reply]) -> int:
         """Consume one line or bulk string, or as much of it as `data` has; return the next position."""
         if self._bulk_left:
             return self._take_bulk(data, position, replies)
-        held, limit = self._held, max(self._bulk_bytes_max, _WINDOW_BYTES) + CRLF_BYTES
+        held, limit = self._held, max(self._bulk_bytes_max, WINDOW_BYTES) + CRLF_BYTES
         begin = position - len(held)
         if held:
             held += data[position : position + limit - len(held)]

@@ -15,15 +15,13 @@ from balsadb.resp.decode import (
     REPLY_VALUES_MAX,
     ReplyParser,
 )
-from balsadb.resp.header import CRLF_BYTES, parse_number
+from balsadb.resp.header import CRLF_BYTES, RUN_VALUES_MIN, WINDOW_BYTES, parse_number, take_strings
 
 _MINUS: Final = 0x2D
 _PERCENT: Final = 0x25
 _LINE: Final = 1
 _BULK: Final = 2
 _AGGREGATE: Final = 3
-_SHORT: Final[tuple[bytes, ...]] = b"+", b":", b"_", b"$-1\r"
-"""The beginnings of the usual replies that have only one line."""
 _SHAPES: Final = bytes(
     [
         _LINE if kind in b"+-:_#,(" else _BULK if kind in b"$=!" else _AGGREGATE if kind in b"*~%>" else 0
@@ -60,7 +58,14 @@ class ReplyFramer:
         replies: list[Reply] = []
         start, end, left = 0, len(data), self._values_left
         position = self._bulk_left
+        run_from = 0  # a window that is no run of strings is split only once
         while position <= end:
+            if left >= RUN_VALUES_MIN and position >= run_from:
+                strings, position = take_strings(data, position, left)
+                left -= len(strings)
+                if strings:
+                    continue
+                run_from = position + WINDOW_BYTES
             if not left:
                 replies.append(self._finish(data[start:position]))
                 start, left = position, 1
@@ -73,11 +78,7 @@ class ReplyFramer:
             shape = _SHAPES[kind]
             left -= 1
             if shape != _LINE:
-                count = parse_number(data[position + 1 : cut]) if shape else None
-                if count is None or not -1 <= count <= (
-                    BULK_BYTES_MAX if shape == _BULK else REPLY_VALUES_MAX
-                ):
-                    raise ProtocolError(f"a reply begins with {data[position : min(cut, position + 32)]!r}")
+                count = _read_count(data[position:cut], shape)
                 if shape == _BULK and count >= 0:
                     cut += count + CRLF_BYTES
                 elif count > 0:
@@ -108,17 +109,19 @@ class ReplyFramer:
         return ErrorReply(frame[1:-CRLF_BYTES]) if frame[0] == _MINUS else frame
 
 
-def is_one_reply(data: bytes) -> bool:
-    """Tell whether `data` is exactly one whole reply, and neither an error nor a push."""
-    after_line = len(data) - data.find(b"\r\n") - CRLF_BYTES
-    if after_line >= CRLF_BYTES and data.startswith(b"$%d\r\n" % (after_line - CRLF_BYTES)):
-        return True
-    if data.endswith(b"\r\n") and not after_line and data.startswith(_SHORT):
-        return True
-    try:
-        return ReplyFramer().feed(data) == [data] and not data.startswith(b">")
-    except ProtocolError:
-        return False
+def _read_count(line: bytes, shape: int) -> int:
+    count = parse_number(line[1:]) if shape else None
+    if count is None or not -1 <= count <= (BULK_BYTES_MAX if shape == _BULK else REPLY_VALUES_MAX):
+        raise ProtocolError(f"a reply begins with {line[:32]!r}")
+    return count
+
+
+def as_received(frame: Reply) -> bytes:
+    """Return the bytes of one result of `ReplyFramer.feed`."""
+    if isinstance(frame, ErrorReply):
+        return b"-%b\r\n" % frame.text
+    assert isinstance(frame, bytes)
+    return frame
 
 
 def decode_frame(frame: Reply) -> Reply:

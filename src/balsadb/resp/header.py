@@ -1,4 +1,4 @@
-"""RESP header lines such as `$5`: parsing of their numbers, and precomputed headers for bulk strings."""
+"""RESP header lines such as `$5`: their numbers, precomputed headers, and runs of bulk strings."""
 
 from __future__ import annotations
 
@@ -12,6 +12,12 @@ precomputed header, because copying such a string costs far more than parsing it
 CRLF_BYTES: Final = 2
 """Bytes of a line end."""
 
+RUN_VALUES_MIN: Final = 6
+"""Fewer values are quicker to parse one by one."""
+WINDOW_BYTES: Final = 64 * 1024
+"""Maximum bytes that are split into lines at once."""
+
+_HEADER_OF: Final = dict(enumerate(HEADERS)).get
 _NUMBER: Final = re.compile(rb"0|-?[1-9][0-9]{0,18}")
 """The integer syntax that Redis accepts. `int()` would also accept `+5`, ` 5`, `05`, `-0` and `1_0`."""
 _INT64_MIN: Final = -(2**63)
@@ -24,3 +30,17 @@ def parse_number(text: bytes) -> int | None:
         return None
     value = int(text)
     return value if _INT64_MIN <= value <= _INT64_MAX else None
+
+
+def take_strings(data: bytes, position: int, most: int) -> tuple[list[bytes], int]:
+    """Return the whole values in the next window, up to `most`, and their end.
+
+    Return none unless all of them are short bulk strings without CRLF.
+    """
+    window = data[position : position + WINDOW_BYTES]
+    lines = window.split(b"\r\n", 2 * most)
+    strings = lines[1:-1:2]
+    stop = 2 * len(strings)
+    if lines[:stop:2] != list(map(_HEADER_OF, map(len, strings))):
+        return [], position
+    return strings, position + len(window) - len(b"\r\n".join(lines[stop:]))

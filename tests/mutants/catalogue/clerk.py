@@ -51,8 +51,8 @@ CLERK = (
         10,
         (
             "client.core.shard.direct:DirectPath.end",
-            "call.sequence = self._sequence",
-            "self._session.answered(self._sequence); call.sequence = self._session.next_number()",
+            "call.sequence = self._numbers[place]",
+            "self._session.answered(self._numbers[place]); call.sequence = self._session.next_number()",
         ),
         focus=HEALTHY,
     ),

@@ -105,7 +105,7 @@ class Router:
         return self._placement.submit(command, deadline, owner, ordered, once)
 
     def direct_path(self, now: float) -> DirectPath | None:
-        """Return a shortcut for lone commands if the router is idle. If not, submit the command now."""
+        """Return a shortcut if the router is idle. If not, submit the commands now."""
         context = self._context
         context.now = now
         if self._placement is not None or self.cluster.spreads is not self._spreads:

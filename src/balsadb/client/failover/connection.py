@@ -7,6 +7,7 @@ node gets only the commands that the client has sent, and those of the `Policy`.
 
 from __future__ import annotations
 
+from functools import partial
 from math import inf
 from typing import Any, Final
 
@@ -14,7 +15,7 @@ from balsadb.client.core.call import Call, Resumption
 from balsadb.client.core.shard.direct import DirectPath
 from balsadb.client.failover.blocking import BlockingCommands
 from balsadb.client.failover.held_call import HeldCall
-from balsadb.client.failover.pipeline import Pipeline
+from balsadb.client.failover.pipeline import Pipeline, direct_commands
 from balsadb.client.failover.policy import Policy
 from balsadb.client.failover.position import RESUMED, SubscriberPosition
 from balsadb.client.failover.pushes import FLUSH, as_push, is_published
@@ -34,7 +35,7 @@ from balsadb.client.failover.routes import (
 )
 from balsadb.client.failover.state import SUBSCRIBING, ConnectionState
 from balsadb.client.failover.state_commands import StateCommands, logs_in
-from balsadb.client.failover.transaction import OK
+from balsadb.client.failover.transaction import EXEC, OK, Transaction
 from balsadb.client.failover.transaction_commands import TransactionCommands
 from balsadb.client.protocol.administration import pin_for
 from balsadb.client.protocol.encoding import CONNECTION_STATE, Kind, unchecked
@@ -42,6 +43,8 @@ from balsadb.client.protocol.error_classes import is_wrong_password
 from balsadb.errors import AuthenticationError
 
 WRONG_PASSWORDS_MAX: Final = 3
+DIRECT_COMMANDS_MAX: Final = 256
+"""Longer pipelines are hardly ever small enough for the direct path, and would be encoded in vain."""
 _FOR_NODES: Final = b"-ERR unknown command '%b': it is for connections straight to a node\r\n"
 
 
@@ -70,6 +73,7 @@ class FailoverConnection:
         self._blocking = BlockingCommands(self.pipeline)
         self.transactions = TransactionCommands(self.pipeline, self._state_commands)
         self._held_call = HeldCall(self.pipeline)
+        self._direct_transaction: Transaction | None = None
         self._by_id = by_id
         self._wrong_passwords = 0
         self._redirects = False
@@ -110,17 +114,29 @@ class FailoverConnection:
             self.queued.extend(commands)
 
     def direct_path(self, now: float) -> DirectPath | None:
-        """Return a shortcut for the commands of `direct_command`, if nothing here would affect them."""
+        """Return a shortcut for `send_directly`, if nothing here would affect the next commands."""
         if not (self.is_idle and self.pipeline.is_plain and self.transactions.open is None):
             return None
         return self.core.direct_path(now)
 
+    def send_directly(self, path: DirectPath, commands: list[list[bytes]], now: float) -> bytes:
+        """Return the bytes to write for data commands or one whole transaction; none for anything else."""
+        if path.commands or len(commands) > DIRECT_COMMANDS_MAX:
+            return b""
+        transaction = self.transactions.of_data(commands) if len(commands) > 2 else None
+        self._direct_transaction = transaction
+        return path.send(
+            direct_commands(commands) if transaction is None else [transaction.whole(EXEC, {})], now
+        )
+
     def take_over(self, path: DirectPath, now: float) -> None:
-        """End that shortcut, and await the reply to its command in flight. This precedes any other method."""
-        call = path.end(now, self.policy.timeout, self.policy.owner)
-        if call is not None:
+        """End that shortcut, and await the replies to its commands. This precedes any other method."""
+        transaction = self._direct_transaction
+        self._direct_transaction = None
+        then = None if transaction is None else partial(self.transactions.executed, transaction)
+        for call in path.end(now, self.policy.timeout, self.policy.owner):
             self.policy.has_written = False
-            self.replies.expect(call, call.session is None)
+            self.replies.expect(call, call.session is None, then)
 
     def take_ready(self) -> list[bytes]:
         """Remove and return the replies and messages that are ready."""

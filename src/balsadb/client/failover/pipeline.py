@@ -29,12 +29,15 @@ _CONFIG_OR_SCRIPT: Final = 6
 """The length of the only names of administrative commands that come here."""
 
 
-def direct_command(argv: list[bytes]) -> Command | None:
-    """Return a command for a `DirectPath`; None if it is not a quick read or write."""
-    route = route_of(argv)
-    if route == QUICK_READ:
-        return unchecked(_READ, argv)
-    return unchecked(_ONCE, argv) if route == QUICK_WRITE else None
+def direct_commands(commands: list[list[bytes]]) -> list[Command]:
+    """Return commands for a `DirectPath`; none if any blocks, or concerns the connection or the shard."""
+    made: list[Command] = []
+    for argv in commands:
+        route = route_of(argv)
+        if route > READ or (len(argv[0]) == _CONFIG_OR_SCRIPT and pin_for(argv) is not None):
+            return []
+        made.append(unchecked(_ONCE if route <= WRITE else _READ, argv))
+    return made
 
 
 class Pipeline:

@@ -12,7 +12,7 @@ from balsadb.client.failover.state import ConnectionState
 from balsadb.client.protocol.encoding import Command, Kind
 from balsadb.client.protocol.error_classes import is_of_full_disks
 from balsadb.errors import ClientError, CommandError, NotApplied, OutcomeUnknown
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.resp.frames import as_received
 
 IN_FLIGHT_MAX: Final = 1024
 IN_FLIGHT_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -237,4 +237,4 @@ def last_reply(call: Call) -> bytes:
 
 def leading_replies(call: Call) -> list[bytes]:
     """Return the replies before the last one, of a call's latest attempt."""
-    return [b"-%b\r\n" % one.text if isinstance(one, ErrorReply) else one for one in call.before or []]
+    return [as_received(one) for one in call.before or []]

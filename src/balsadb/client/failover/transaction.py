@@ -27,6 +27,7 @@ from balsadb.kv.protocol.numbers import is_database
 from balsadb.resp.decode import encode_command
 
 OK: Final = b"+OK\r\n"
+EXEC: Final = [b"EXEC"]
 TOO_LARGE: Final = b"-ERR transaction is too large: it may have at most %d commands and %d bytes\r\n" % (
     TRANSACTION_COMMANDS_MAX,
     TRANSACTION_BYTES_MAX,

@@ -16,10 +16,12 @@ from balsadb.client.failover.replies import (
 from balsadb.client.failover.routes import (
     OF_NODES,
     OTHER,
+    READ,
     name_of,
+    route_of,
 )
 from balsadb.client.failover.state_commands import StateCommands
-from balsadb.client.failover.transaction import OK, TOO_LARGE, Transaction, is_discard
+from balsadb.client.failover.transaction import EXEC, OK, TOO_LARGE, Transaction, is_discard
 from balsadb.client.protocol.administration import ShardPin
 from balsadb.client.protocol.encoding import Kind, unchecked
 from balsadb.client.protocol.error_classes import is_aborted_exec, is_of_replaced_history
@@ -44,6 +46,18 @@ class TransactionCommands:
     def begin(self) -> None:
         """Take a MULTI."""
         self.open = Transaction(self._replies.next_shows(), self._pipeline.take_caching())
+
+    def of_data(self, commands: list[list[bytes]]) -> Transaction | None:
+        """Return MULTI, data commands and EXEC as a transaction, unless it must run alone."""
+        if commands[0] != [b"MULTI"] or commands[-1] != EXEC or self._state.watched or not self._may_begin:
+            return None
+        transaction = Transaction(True, b"")
+        for argv in commands[1:-1]:
+            route = route_of(argv)
+            if route > READ:
+                return None
+            transaction.add(argv, route, True)
+        return None if transaction.administrative else transaction
 
     def refuse(self, error: bytes) -> None:
         """End any open transaction with an error. No command may be in flight."""
@@ -150,10 +164,11 @@ class TransactionCommands:
         if is_alone:
             self._pipeline.run_alone(call, partial(self._executed_alone, transaction, argv))
         else:
-            self._replies.expect(call, command.kind is Kind.READ, partial(self._executed, transaction))
+            self._replies.expect(call, command.kind is Kind.READ, partial(self.executed, transaction))
         return True
 
-    def _executed(self, transaction: Transaction, pending: Pending) -> list[bytes]:
+    def executed(self, transaction: Transaction, pending: Pending) -> list[bytes]:
+        """Return the replies to a transaction that did not run alone."""
         self._may_begin = self._may_begin and not transaction.refusal(pending.call)
         return transaction.take_replies(pending.call) + pending.reply()
 

@@ -279,7 +279,7 @@ def to_python(reply: Reply) -> Any:
         case Status(text):
             return text
         case list():
-            return [to_python(item) for item in reply]
+            return [item if type(item) is bytes else to_python(item) for item in reply]
         case MapReply(pairs):
             return {to_python(name): to_python(value) for name, value in pairs}
         case ErrorReply(text):
@@ -298,7 +298,7 @@ def to_text(value: Any) -> Any:
         case set():
             return {to_text(item) for item in value}
         case list():
-            return [to_text(item) for item in value]
+            return [item.decode() if type(item) is bytes else to_text(item) for item in value]
         case tuple():
             items = [to_text(item) for item in value]
             return type(value)(*items) if hasattr(value, "_fields") else tuple(items)

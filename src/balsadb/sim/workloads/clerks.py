@@ -8,17 +8,18 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
+from itertools import accumulate
 from typing import Any
 
 from balsadb.client.core.call import Call
 from balsadb.client.core.router import Router
 from balsadb.client.core.shard.direct import DirectPath
 from balsadb.client.protocol import operations
-from balsadb.client.protocol.encoding import transaction
+from balsadb.client.protocol.encoding import Command, transaction
 from balsadb.errors import CommandError, OutcomeUnknown, ReplyLost
-from balsadb.kv.protocol.reply import OK
+from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.raft.types import NodeId
-from balsadb.resp.frames import decode_frame
+from balsadb.resp.frames import ReplyFramer, decode_frame
 from balsadb.sim.checkers.order import check_applied_order
 from balsadb.sim.checkers.witness import Effect
 from balsadb.sim.env.client_sockets import OPTIONS, Reachable, SimulatedSockets, client_loop, draw_addresses
@@ -33,6 +34,7 @@ LONE_READS = 0.7
 CALLS_MAX = 6
 """Maximum number of concurrent calls."""
 PATIENCE_SECONDS = (0.2, 1.0, 4.0)
+PIPELINE_LENGTHS = (1, 1, 1, 2, 3)
 DIRECT_US = 50_000
 """How long a reply is awaited on the direct path."""
 
@@ -43,6 +45,19 @@ _OPERATIONS: dict[Action, Any] = {
     Action.PUT: operations.put,
     Action.APPEND: operations.append,
 }
+
+
+def _command_for(steps: list[_Step]) -> Command:
+    commands: list[Command] = [
+        _OPERATIONS[action](key, *filter(None, [value])).command for action, key, value in steps
+    ]
+    if len(steps) == 1:
+        return commands[0]
+    if steps[0][0] is Action.APPEND:
+        return transaction(commands)
+    if steps[0][0] is Action.PUT:
+        return operations.mput({key: value for _, key, value in steps}).command
+    return operations.mget(*[key for _, key, _ in steps]).command
 
 
 class ClerkClient:
@@ -113,15 +128,7 @@ class ClerkClient:
         return [self._draw(dice, key) for key in self._rng.sample(self._keys, 2)]
 
     def _submit(self, steps: list[_Step]) -> None:
-        commands = [_OPERATIONS[action](key, *filter(None, [value])).command for action, key, value in steps]
-        if len(steps) == 1:
-            command = commands[0]
-        elif steps[0][0] is Action.APPEND:
-            command = transaction(commands)
-        elif steps[0][0] is Action.PUT:
-            command = operations.mput({key: value for _, key, value in steps}).command
-        else:
-            command = operations.mget(*[key for _, key, _ in steps]).command
+        command = _command_for(steps)
         now = self._now()
         call = self._core.submit(command, now + self._rng.choice(PATIENCE_SECONDS), ordered=self._ordered)
         self._calls[call] = steps, now
@@ -183,7 +190,7 @@ class ClerkClient:
 
 
 class DirectClient(ClerkClient):
-    """An application that makes one call at a time, on the direct path if it may, as `balsadb.redis` does."""
+    """An application that sends a command, a pipeline or a transaction at a time, as `balsadb.redis` does."""
 
     _is_like_redis_py = True
     _cuts = 0.1
@@ -196,7 +203,7 @@ class DirectClient(ClerkClient):
         self.taken_over = 0
         self._ordered = False
         self._path: DirectPath | None = None
-        self._direct: Call | None = None  # stands for the command on that path
+        self._direct: list[Call] = []  # stand for the commands on that path
         self._sockets.intercept = self._receive
         self._sockets.before_use = self._leave_path
 
@@ -204,48 +211,63 @@ class DirectClient(ClerkClient):
         if self.stopped:
             return
         now = self._now()
-        step = self._draw(self._rng.random())
-        action, key, value = step
-        command = _OPERATIONS[action](key, *filter(None, [value])).command
+        rng = self._rng
+        if self._core.options.sessions and len(self._keys) > 1 and rng.random() < 0.2:
+            calls = [self._draw_two()]
+        else:
+            calls = [[self._draw(rng.random())] for _ in range(rng.choice(PIPELINE_LENGTHS))]
+        commands = [_command_for(steps) for steps in calls]
         path = self._path or self._core.direct_path(now)
         self._path = path
-        if path is None or not (data := path.send(command, now)):
+        if path is None or not (data := path.send(commands, now)):
             self._leave_path()
-            self._submit([step])
+            for steps in calls:
+                self._submit(steps)
             self._sockets.wake()
             return
-        call = Call(command, command.kind, now + self._rng.choice(PATIENCE_SECONDS))
-        self._direct = call
-        self._calls[call] = [step], now
+        deadline = now + rng.choice(PATIENCE_SECONDS)
+        direct = self._direct = [Call(command, command.kind, deadline) for command in commands]
+        self._calls.update({call: (steps, now) for call, steps in zip(direct, calls, strict=True)})
         self._sockets.send(path.number, data)
-        self._world.scheduler.after(DIRECT_US, lambda: self._sockets.wake() if call is self._direct else None)
+        self._world.scheduler.after(
+            DIRECT_US, lambda: self._sockets.wake() if direct is self._direct else None
+        )
 
     def _receive(self, number: int, data: bytes) -> bool:
         path = self._path
-        call = self._direct
-        if path is None or call is None or number != path.number:
+        direct = self._direct
+        if path is None or not direct or number != path.number:
             return False
-        if path.received(data, self._now()):
-            self.answered_directly += 1
-            self._direct = None
-            call.reply = data
-            self._deliver([call])
-        else:
+        path.received.append(data)
+        framer = ReplyFramer()
+        replies = framer.feed(b"".join(path.received))
+        ends = list(accumulate([call.command.led + 1 for call in direct]))
+        is_whole = len(replies) == ends[-1] and framer.is_empty
+        if any(isinstance(reply, ErrorReply) for reply in replies) or (
+            len(replies) >= ends[-1] and not is_whole
+        ):
             self._leave_path()
             self._sockets.wake()
+        elif is_whole:
+            path.succeeded(self._now())
+            self.answered_directly += 1
+            self._direct = []
+            for call, end in zip(direct, ends, strict=True):
+                call.reply = replies[end - 1]
+            self._deliver(direct)
         return True
 
     def _leave_path(self) -> None:
         path = self._path
         direct = self._direct
         self._path = None
-        self._direct = None
+        self._direct = []
         if path is None:
             return
-        call = path.end(self._now(), 0 if direct is None else direct.deadline - path.used_at)
-        if call is not None and direct is not None:
-            self.taken_over += 1
-            self._calls[call] = self._calls.pop(direct)
+        calls = path.end(self._now(), direct[0].deadline - path.used_at if direct else 0)
+        self.taken_over += bool(calls)
+        for call, stand_in in zip(calls, direct, strict=True):
+            self._calls[call] = self._calls.pop(stand_in)
 
     def _deliver(self, finished: list[Call]) -> None:
         for call in finished:
