@@ -22,6 +22,7 @@ SAMPLE = {
     "a leader reads without asking a quorum",
     "a follower reads without a read index",
     "a node campaigns in spite of its promise",
+    "a follower's term is not compared",
     "a long read takes the last checkpoint, however old",
     "a joint configuration commits with a majority of the new voters",
     "a duplicate payload runs again",

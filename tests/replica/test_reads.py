@@ -13,6 +13,7 @@ class Asked:
 
     id = 1
     leader = 2
+    core = None
 
     def __init__(self) -> None:
         self.term = 1

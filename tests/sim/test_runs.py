@@ -15,8 +15,15 @@ from balsadb.sim import runs
 from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.env.scheduler import Scheduler
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
-from balsadb.sim.faults import FaultPlan, draw_for_leases, draw_for_proxy, draw_for_searches
+from balsadb.sim.faults import (
+    FaultPlan,
+    draw_for_confirmed_reads,
+    draw_for_leases,
+    draw_for_proxy,
+    draw_for_searches,
+)
 from balsadb.sim.runs import Kind, describe, plan_of, run_many, run_seed
+from balsadb.sim.workloads.clerks import ClerkClient
 from balsadb.sim.world import World
 
 BUSY = FaultPlan(nodes=3, loss=0.05, crashes=60.0, coups=60.0, clock_jumps=60.0, small_caches=True)
@@ -28,6 +35,13 @@ def test_a_random_cluster_breaks_no_rule(draw):
     """The other kinds of runs are in test_shards.py and test_outages.py."""
     outcome, _ = run_seed(0, plan_of(0, draw, 1))
     assert outcome.kind is Kind.PASSED, describe(outcome)
+
+
+@pytest.mark.oracle
+def test_nor_do_the_reads_that_clients_confirm():
+    outcome, world = run_seed(2, plan_of(2, draw_for_confirmed_reads, 1))
+    assert outcome.kind is Kind.PASSED, describe(outcome)
+    assert all(client.confirmed for client in world.clients if isinstance(client, ClerkClient))
 
 
 @pytest.mark.slow

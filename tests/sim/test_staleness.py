@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import bisect
-import functools
 
 import pytest
 
@@ -11,7 +10,7 @@ from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.requests.refusals import TOO_OLD
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
-from balsadb.sim.faults import read_clock
+from balsadb.sim.env.clock import MachineClock
 from balsadb.sim.world import World
 from sim.lab.cluster import LabCluster
 
@@ -50,9 +49,7 @@ class Watching(World):
                 continue
             self.behind += replica.machine.applied_index < self.acknowledged[-1]
             # The bound is on the server's own clock, which may drift.
-            clock = functools.partial(
-                read_clock, drift=self.plan.clock_drift, seed=self.seed, machine=server.id
-            )
+            clock = MachineClock(self.scheduler, self.plan, self.seed, server.id).at
             now_ms = server.monotonic_ms()
             stale_ms = replica.stale_ms(now_ms)
             if stale_ms is None:

@@ -505,6 +505,9 @@ def sim(
     length: Annotated[
         int, typer.Option(metavar="N", min=1, max=100, help="Make each run N times as long.")
     ] = 1,
+    confirmed_reads: Annotated[
+        bool, typer.Option("--confirmed-reads", help="Let Clerks confirm lone reads with followers.")
+    ] = False,
 ) -> None:
     """Run simulated clusters with injected faults, and check their safety and liveness.
 
@@ -521,5 +524,18 @@ def sim(
     from balsadb.cli import sim as simulator
 
     simulator.sim(
-        seed, runs, minutes, trace, jobs, proxy, leases, splits, spreads, searches, outages, length, losses
+        seed,
+        runs,
+        minutes,
+        trace,
+        jobs,
+        proxy,
+        leases,
+        splits,
+        spreads,
+        searches,
+        outages,
+        length,
+        losses,
+        confirmed_reads,
     )

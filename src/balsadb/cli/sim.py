@@ -14,6 +14,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from balsadb.errors import UsageError
 from balsadb.sim.faults import (
+    draw_for_confirmed_reads,
     draw_for_leases,
     draw_for_losses,
     draw_for_outages,
@@ -37,6 +38,7 @@ _DRAWS: dict[str, Draw] = {
     "--searches": draw_for_searches,
     "--outages": draw_for_outages,
     "--losses": draw_for_losses,
+    "--confirmed-reads": draw_for_confirmed_reads,
 }
 
 REPORTED_MAX = 5
@@ -57,11 +59,14 @@ def sim(
     outages: bool = False,
     length: int = 1,
     losses: bool = False,
+    confirmed_reads: bool = False,
 ) -> None:
     """Run the simulation with one seed, or with many."""
     if runs is not None and minutes is not None:
         raise UsageError("--runs and --minutes both say how long; give one of them")
-    kinds = dict(zip(_DRAWS, (proxy, leases, splits, spreads, searches, outages, losses), strict=True))
+    kinds = dict(
+        zip(_DRAWS, (proxy, leases, splits, spreads, searches, outages, losses, confirmed_reads), strict=True)
+    )
     if len(given := [flag for flag, is_given in kinds.items() if is_given]) > 1:
         raise UsageError(f"{given[0]} and {given[1]} both say what to run; give one of them")
     draw = partial(plan_of, draw=_DRAWS[given[0]] if given else None, length=length)

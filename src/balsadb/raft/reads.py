@@ -64,6 +64,13 @@ def read_index(core: Core, context: int, by_lease: bool) -> bool:
     return True
 
 
+def read_unconfirmed(core: Core, context: int) -> None:
+    """Give a leader's read its index at once, because its client confirms it (rule R10)."""
+    leader = core.state
+    assert isinstance(leader, Leader)
+    _answer(core, leader, PendingRead(core.id, core.boot, context, _fixed_index(core, leader)))
+
+
 # ------------------------------------------------------------------------ leader
 
 

@@ -29,7 +29,7 @@ from balsadb.errors import (
 from balsadb.redis import rq_worker
 from balsadb.redis.breaker import watch_over
 from balsadb.redis.carrier import Endpoint
-from balsadb.redis.direct import DIRECT_SECONDS, receive_directly
+from balsadb.redis.direct import DIRECT_SECONDS, ask_followers, receive_directly
 from balsadb.redis.errors import WaitUnknown, translate
 from balsadb.redis.inbox import Inbox
 from balsadb.redis.parsers import Reader
@@ -138,8 +138,9 @@ class Conversation:
             if self.direct is None and self._is_at_rest:
                 self.direct = self._commands.direct_path(now)
             data = b"" if self.direct is None else self._commands.send_directly(self.direct, commands, now)
-        if data:
+        if data and self.direct is not None:
             self._unanswered = commands
+            ask_followers(self.direct, driver)
         return data
 
     @property

@@ -22,6 +22,7 @@ from balsadb.client.config.servers import describe_failure, is_lasting
 from balsadb.client.core.call import Action, Address, ClerkOptions, Close, Connect, Send
 from balsadb.client.core.router import Router
 from balsadb.client.core.session import DEFAULT_TTL, LONG_TIMEOUT, outlasting_ttl
+from balsadb.client.core.shard.followers import CONNECT_SECONDS
 from balsadb.client.protocol.error_classes import TEMPORARY, judge
 from balsadb.redis.carrier import Carrier, Endpoint
 from balsadb.redis.interruptions import pass_on_interruption
@@ -46,8 +47,8 @@ class Setup(NamedTuple):
     options: ClerkOptions
     has_breaker: bool
     carrier: type[Carrier]
-    make_endpoint: Callable[[], Endpoint]
-    """Returns another connection with the same settings."""
+    make_endpoint: Callable[..., Endpoint]
+    """Returns another connection with the same settings, but for those that are given."""
 
 
 def choose_options(settings: Mapping[str, Any]) -> ClerkOptions:
@@ -66,7 +67,7 @@ def outlasting(options: ClerkOptions, timeout: float) -> ClerkOptions:
 
 
 class Driver:
-    """A core and its sockets, one for each shard. It is valid only in the process that has created it."""
+    """A core and its sockets, one for each shard and follower. It is valid only in the creating process."""
 
     def __init__(self, setup: Setup, endpoint: Endpoint, advance: Callable[[float], float]) -> None:
         """`advance` is called with the time after each event, and returns when to call it at the latest."""
@@ -94,7 +95,7 @@ class Driver:
         self.main = setup.carrier(endpoint)
         self._setup = setup
         self._advance = advance
-        self._carriers = {0: self.main}  # by shard
+        self._carriers = {0: self.main}  # by shard; those to followers are below 0
         self._actions: deque[Action] = deque()  # what the core has asked for, and is not done yet
         self._has_unsent = False
 
@@ -105,8 +106,8 @@ class Driver:
 
     @property
     def has_other_shards(self) -> bool:
-        """Tell whether there are carriers besides the main one."""
-        return len(self._carriers) > 1
+        """Tell whether there are carriers for other shards."""
+        return max(self._carriers) > 0
 
     async def run(self, is_so: Callable[[], bool], seconds: float) -> None:
         """Do the core's I/O until `is_so()` is true, or until nothing more arrives within `seconds`."""
@@ -157,6 +158,21 @@ class Driver:
                     has_more = has_more or bool(carrier.unsent)
             self._has_unsent = has_more
 
+    def write(self, number: int, data: bytes) -> None:
+        """Write a few bytes to an idle connection, past the core. If that fails, so does its next read."""
+        if carrier := self._find(number):
+            carrier.queue(data)
+            carrier.flush()
+
+    async def read(self, number: int, seconds: float) -> bytes | None:
+        """Return what arrives on a connection within `seconds`, past the core."""
+        carrier = self._find(number)
+        try:
+            return None if carrier is None else await carrier.read(seconds)
+        except OSError as error:
+            pass_on_interruption(error)
+            return None
+
     def _find(self, number: int) -> Carrier | None:
         for carrier in self._carriers.values():
             if carrier.number == number:
@@ -179,9 +195,10 @@ class Driver:
                 await carrier.close()
 
     def _carrier_of(self, shard: int) -> Carrier:
+        hurry = {"socket_connect_timeout": CONNECT_SECONDS} if shard < 0 else {}
         with self.lock:
             if shard not in self._carriers:
-                self._carriers[shard] = self._setup.carrier(self._setup.make_endpoint())
+                self._carriers[shard] = self._setup.carrier(self._setup.make_endpoint(**hurry))
             return self._carriers[shard]
 
     async def _connect_to(self, shard: int, number: int, address: Address) -> None:
@@ -194,7 +211,8 @@ class Driver:
             )
         except (redis.RedisError, OSError) as error:
             if said := getattr(error, "said", ""):
-                self.turned_away = None if judge(said.encode()) in TEMPORARY else error
+                if shard >= 0:
+                    self.turned_away = None if judge(said.encode()) in TEMPORARY else error
                 core.turned_away(number, said.encode(), monotonic())
                 return
             if isinstance(error, TimeoutError | redis.TimeoutError):

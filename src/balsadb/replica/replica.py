@@ -145,7 +145,7 @@ class Replica:
         self._intake = Intake(
             node, machine, status, options, self._deadlines, queues, membership, self.contact, repair, room
         )
-        self.quick_reads = QuickReads(node, machine, turn, self._intake)
+        self.quick_reads = QuickReads(node, machine, turn, self._intake, queues.reads.confirmation)
         self.pipeline = Pipeline(
             node,
             machine,

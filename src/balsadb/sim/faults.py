@@ -76,6 +76,10 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Times per minute that `read-leases` is turned off, and soon on again."""
     ambushes: float = 0.0
     """Times per minute that a leader is replaced as quickly as promises allow, while it has a lease."""
+    lone_reads: bool = False
+    """The Clerks mostly send lone reads in quick succession, which they confirm with followers."""
+    stops_clocks: bool = False
+    """A paused server's clocks stand still. No lease would survive that."""
     clock_drift: float = 0.0
     """The fraction by which a machine's clocks run fast or slow."""
     raises: float = 0.0
@@ -238,18 +242,33 @@ def _with_leases(plan: FaultPlan, rng: random.Random) -> FaultPlan:
     )
 
 
-def read_clock(now_us: int, drift: float, seed: int, machine: int) -> int:
-    """Return the milliseconds on a machine's clock. The seed decides which machines run fast or slow."""
-    if drift:
-        now_us += int(now_us * (drift if seed >> (machine - 1) % 5 & 1 else -drift))
-    return now_us // 1_000
-
-
 def draw_for_leases(seed: int) -> FaultPlan:
     """Return the plan of a seed, with read leases on and at least three servers."""
     plan = draw(random.Random(seed))
     plan = msgspec.structs.replace(plan, nodes=max(3, plan.nodes))
     return _with_leases(plan, random.Random(f"lease plan of {seed}"))
+
+
+def draw_for_confirmed_reads(seed: int) -> FaultPlan:
+    """Return a plan in which Clerks confirm reads while leaders and members change. Some have a split."""
+    rng = random.Random(f"confirmation plan of {seed}")
+    return FaultPlan(
+        clerks=True,
+        lone_reads=True,
+        stops_clocks=True,
+        shards=seed % 8 == 5,
+        nodes=rng.choice((3, 3, 3, 5, 2, 4)),
+        election_ticks=rng.choice((20, 50)),
+        delay_us_max=rng.choice((300, 1_000, 5_000)),
+        ambushes=rng.choice((0.0, 60.0)),
+        coups=rng.choice((30.0, 90.0)),
+        partitions=rng.choice((0.0, 20.0)),
+        crashes=rng.choice((0.0, 20.0)),
+        bit_flips=rng.choice((0.0, 10.0)),
+        pauses=rng.choice((10.0, 60.0)),
+        transfers=rng.choice((0.0, 30.0)),
+        changes=rng.choice((0.0, 30.0, 120.0)),
+    )
 
 
 def draw_for_shards(seed: int) -> FaultPlan:

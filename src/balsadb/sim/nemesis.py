@@ -18,6 +18,7 @@ DOWN_US_MAX = (5_000, 200_000, 2_000_000)
 RELAPSE_US_MAX = (30_000, 300_000)
 TICK_US = 10_000
 FULL_US_MAX = 2_000_000
+LATE_US_MAX = 6_000_000
 PAUSE_US_MAX = 3_000_000
 CUT_US_MAX = 4_000_000
 CLOG_US_MAX = 1_500_000
@@ -142,7 +143,12 @@ class Nemesis:
         if not leaders:
             return
         leader, network = self._rng.choice(leaders), self._world.network
-        links = [link for other in sorted(self._world.servers) for link in ((leader, other), (other, leader))]
+        links = [
+            link
+            for one in self._side_of(leader)
+            for other in sorted(self._world.servers)
+            for link in ((one, other), (other, one))
+        ]
         longest = 4 * self._world.plan.election_ticks * TICK_US
         if self._rng.random() < 0.5:
             network.cut(links)
@@ -157,6 +163,13 @@ class Nemesis:
             for other in self._servers():
                 if other.id != leader:
                     other.lost(leader)
+
+    def _side_of(self, leader: NodeId) -> list[NodeId]:
+        """Where clients confirm reads, the learners are cut off too, and so stay in the leader's term."""
+        replica = self._world.servers[leader].replica
+        if replica is None or not self._world.plan.lone_reads:
+            return [leader]
+        return [leader, *replica.node.core.configuration.learners]
 
     def _reset(self) -> None:
         ids = sorted(self._world.servers)
@@ -276,6 +289,14 @@ class Nemesis:
         rng = self._rng
         room = len(self._world.servers) < self._world.plan.nodes + NEWCOMERS_MAX
         new = [*known.learners] if known.learners and rng.random() < 0.5 else []
+        if self._world.plan.lone_reads and room and rng.random() < 0.4:
+            # The first one stays a learner until the second is up.
+            return [
+                b"RAFT",
+                b"ADD",
+                *self._newcomer(known, [], 10_000),
+                *self._newcomer(known, [], LATE_US_MAX),
+            ]
         match rng.choice(("add", "add", "replace", "replace", "remove", "transfer", "several")):
             case "add" if room or new:
                 return [b"RAFT", b"ADD", *self._newcomer(known, new)]
@@ -294,13 +315,13 @@ class Nemesis:
             case _:
                 return None
 
-    def _newcomer(self, known: Configuration, learners: list[NodeId]) -> list[bytes]:
+    def _newcomer(self, known: Configuration, learners: list[NodeId], down_us_max: int = 0) -> list[bytes]:
         """Return the RAFT ADD arguments for one of `learners` or, if there are none, for a new server."""
         node = self._rng.choice(learners) if learners else self._new_id()
         if node not in self._world.servers:
             server = self._world.build(node, known)
             # Start the new server after a random delay, so that it may come up before or long after RAFT ADD.
-            self._later(self._rng.choice(DOWN_US_MAX), self._restart, server)
+            self._later(down_us_max or self._rng.choice(DOWN_US_MAX), self._restart, server)
         return [b"%d" % node, b"peer:%d" % node, b"client:%d" % node]
 
     def _new_id(self) -> NodeId:

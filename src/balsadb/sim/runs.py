@@ -177,8 +177,12 @@ def run_many(
 def describe(outcome: Outcome) -> str:
     """Return a report with everything needed to understand and reproduce a failure."""
     plan = msgspec.structs.asdict(outcome.plan)
-    again = f"balsadb sim --seed {outcome.seed}" + " --proxy" * outcome.plan.proxy_only
-    if outcome.plan.losses:
+    again = f"balsadb sim --seed {outcome.seed}" + " --proxy" * (
+        outcome.plan.proxy_only and not outcome.plan.lone_reads
+    )
+    if outcome.plan.lone_reads:
+        again += " --confirmed-reads"
+    elif outcome.plan.losses:
         again = f"balsadb sim --seed {outcome.seed} --losses"
     elif outcome.plan.searches:
         again = f"balsadb sim --seed {outcome.seed} --searches"

@@ -40,6 +40,7 @@ from balsadb.sim.checkers.sleep import watch_waits
 from balsadb.sim.checkers.wakeups import check_nothing_is_left
 from balsadb.sim.checkers.witness import AppliedOrder
 from balsadb.sim.env.client_port import ClientPort
+from balsadb.sim.env.clock import MachineClock
 from balsadb.sim.env.connections import Connections, Host, SnapshotPort
 from balsadb.sim.env.disk import Disk, Interrupted
 from balsadb.sim.env.log_disk import SimulatedLogDisk
@@ -51,7 +52,7 @@ from balsadb.sim.env.slow_reads import SlowReads
 from balsadb.sim.env.snapshots import Received, SimulatedIncoming, SimulatedOutgoing
 from balsadb.sim.env.state import SimulatedState, SimulatedStore
 from balsadb.sim.failures import SafetyViolation
-from balsadb.sim.faults import FaultPlan, read_clock
+from balsadb.sim.faults import FaultPlan
 from balsadb.sim.scaling import collected, scale_options
 from balsadb.sim.watched import Reference, WatchedMachine
 from balsadb.sim.workloads.long_reads import LongReadClient
@@ -169,6 +170,7 @@ class Server:
         self.replica: Replica | None = None
         """The running replica; None while the process is down."""
         self.paused = False
+        self._clock = MachineClock(world.scheduler, world.plan, world.seed, node_id)
         self.wall_offset_ms = 0
         """The error of this machine's wall clock."""
         self.durable = HardState()
@@ -420,6 +422,7 @@ class Server:
     def end(self, *, power_loss: bool) -> None:
         """Kill the process. With `power_loss`, unsynced writes may be lost as well."""
         self.paused = False
+        self._clock.pause(False)
         self.abandon_command()
         was_up, self.replica = self.replica is not None, None
         self._world.connections.ended(self._loop, silently=power_loss)
@@ -462,6 +465,7 @@ class Server:
     def pause(self) -> None:
         """Pause the process, like SIGSTOP."""
         self.paused = True
+        self._clock.pause(True)
         self._loop.pause()
 
     def resume(self) -> None:
@@ -469,6 +473,7 @@ class Server:
         if not self.paused:
             return
         self.paused = False
+        self._clock.pause(False)
         buffered, self._buffered = self._buffered, []
         self._loop.resume([partial(self._step, message) for message in buffered])
 
@@ -480,9 +485,7 @@ class Server:
 
     def monotonic_ms(self) -> int:
         """Return the time of this machine's monotonic clock."""
-        return read_clock(
-            self._world.scheduler.now_us, self._world.plan.clock_drift, self._world.seed, self.id
-        )
+        return self._clock.now_ms()
 
     def seconds(self) -> float:
         """Return the clock for measuring durations. It sometimes jumps ahead to simulate preemption."""

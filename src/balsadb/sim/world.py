@@ -381,7 +381,7 @@ class World:
         assert server.replica is not None
         node = server.replica.node
         self.members.look(server.replica)
-        if not self.plan.clock_drift:
+        if not (self.plan.clock_drift or self.plan.stops_clocks):
             self._log_time.look(server.replica, self.scheduler.now_ms, self._cores)
         if self.plan.small_caches:  # only runs with small caches can reach the memory limits
             check_bounds(node)

@@ -3,6 +3,7 @@
 from mutants.catalogue.clerk import CLERK
 from mutants.catalogue.collections import COLLECTIONS
 from mutants.catalogue.commands import COMMANDS
+from mutants.catalogue.confirmation import CONFIRMATION_BUGS
 from mutants.catalogue.driving import DRIVING
 from mutants.catalogue.election import ELECTION
 from mutants.catalogue.feeds import FEED_BUGS
@@ -32,6 +33,7 @@ MUTANTS = (
     *REPLICATION,
     *READS,
     *LEASE_BUGS,
+    *CONFIRMATION_BUGS,
     *REPLICA,
     *MACHINE,
     *COLLECTIONS,

@@ -116,6 +116,10 @@ HEALTHY_PROXY = structs.asdict(FaultPlan(proxy=True, proxy_only=True, proxy_cuts
 """The same on a healthy cluster, where no command may fail."""
 LEASES = structs.asdict(FaultPlan(leases=True, clock_drift=DRIFT_MAX, ambushes=120.0, election_ticks=20))
 """Leaders with leases that are often replaced, on drifting clocks. Other faults would leave few leases."""
+CONFIRMED_READS = structs.asdict(
+    FaultPlan(clerks=True, lone_reads=True, stops_clocks=True, coups=90.0, pauses=30.0)
+)
+"""Deposed leaders that are slow to notice it, and Clerks that confirm their reads."""
 SPLITS = structs.asdict(FaultPlan(shards=True, election_ticks=20, delay_us_max=5_000, proxy_cuts=0.1))
 """A split with few faults besides those that aim at its steps, so that clients get much done."""
 SPREADS = SPLITS | {"spreads": 1, "divides": True}
@@ -142,6 +146,7 @@ FOCUSES = {
     "late replies": LATE_REPLIES,
     "relapses": RELAPSES,
     "flips": FLIPS,
+    "confirmed reads": CONFIRMED_READS,
     "clocks": WRONG_CLOCKS,
     "changes": CHANGES,
     "types": TYPES,

@@ -127,6 +127,8 @@ class ClerkOptions:
     """
     read_leases: bool = False
     """Let the leader answer reads under a lease, which saves a round trip and trusts the nodes' clocks."""
+    lone_reads_min: int = 16
+    """A client connects to followers once it has made this many reads on an idle connection."""
     only_with_password: bool = False
     """Use no node that serves without a login. A proxy must not open such a node to other machines."""
 
@@ -146,7 +148,10 @@ class Connect:
     number: int
     address: Address
     shard: int = 0
-    """The index of the router's client that connects. The main one, which gets the pushes, has 0."""
+    """The index of the router's client that connects. The main one, which gets the pushes, has 0.
+
+    Its further connections to followers have -1, -2 and so on.
+    """
 
 
 @dataclass  # a frozen one is slower to create
@@ -196,6 +201,7 @@ class Call:
         "early",
         "error",
         "first_sent",
+        "header",
         "holder",
         "is_answered",
         "is_open",
@@ -254,6 +260,8 @@ class Call:
         """The write's sequence number in `session`; 0 before it is sent."""
         self.first_sent = 0.0
         """When the call was first sent; 0 before that."""
+        self.header = b""
+        """The encoded header of CLERK READ, if the latest attempt is for followers to confirm (rule R10)."""
         self.is_open = False
         """True if an attempt ended with an unknown outcome (rule S3)."""
         self.losses = 0

@@ -208,7 +208,9 @@ class Router:
 
         Call this when a command that changed the state has finished, and no other call is in flight.
         """
-        self.has_work |= bool(self._connections) or self._main.connections.listens
+        self.has_work |= (
+            bool(self._connections or self._main.followers.links) or self._main.connections.listens
+        )
         if handshake.logins != self._main.connector.handshake.logins:
             for client in self._clients[1:]:
                 self.has_work = True
@@ -243,17 +245,24 @@ class Router:
             self._main.keeper.drop()
         for client in self._clients:
             client.connections.close_all(reason)
+        self._main.followers.close()
 
     # ------------------------------------------------------------------ what connections report
 
     def _find(self, number: int, now: float) -> Connection | None:
+        """Return a connection that has ended or failed. One to a follower is dealt with here."""
         self._context.now = now
+        if number in self._main.followers.links:
+            self._main.followers.gone(number)
         return self._connections.get(number)
 
     def connected(self, number: int, now: float) -> None:
         """Report that connection `number` is established."""
-        if (connection := self._find(number, now)) is not None:
+        self._context.now = now
+        if (connection := self._connections.get(number)) is not None:
             self._clients[connection.shard].connector.connected(connection)
+        elif number in self._main.followers.links:
+            self._main.followers.connected(number)
 
     def connect_failed(self, number: int, reason: str, now: float, lasting: bool = False) -> None:
         """Report that a connection could not be made; `reason` is a short phrase for error messages.
@@ -279,8 +288,11 @@ class Router:
 
     def received(self, number: int, data: bytes, now: float) -> None:
         """Report bytes received on connection `number`."""
-        if (connection := self._find(number, now)) is not None:
+        self._context.now = now
+        if (connection := self._connections.get(number)) is not None:
             self._clients[connection.shard].received(connection, data)
+        elif number in self._main.followers.links:
+            self._main.followers.received(number, data, now)
 
     def lost(self, number: int, reason: str, now: float) -> None:
         """Report that an established connection has closed."""
@@ -317,7 +329,7 @@ class Router:
         """Report that the frontend read no other shard's replies while it performed a `Connect`."""
         self._context.now = now
         for client in self._clients:
-            if client is not self._clients[shard] and self._context.paused_at is None:
+            if (shard < 0 or client is not self._clients[shard]) and self._context.paused_at is None:
                 client.postpone(now - since, -inf if client.cursor.has_failed else now + CATCH_UP_SECONDS)
 
     def wake_at(self) -> float | None:

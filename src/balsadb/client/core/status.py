@@ -10,6 +10,7 @@ from balsadb.client.core.connection.connection import Connection
 from balsadb.client.core.context import Context
 from balsadb.client.core.session import Session
 from balsadb.client.core.shard.client import ShardClient
+from balsadb.client.core.shard.followers import CONNECT_SECONDS
 
 
 class Status:
@@ -102,12 +103,14 @@ class Status:
         """Tell whether anything is expected on a connection."""
         connection = self._connections.get(number)
         if connection is None:
-            return False
+            return number in self._main.followers.awaited
         listens = self._clients[connection.shard].connections.listens
         return listens or bool(connection.sent or connection.greetings)
 
     def login_seconds(self, shard: int, now: float, at_least: float) -> float:
         """Return how long a frontend that logs in on its own may take for a `Connect`."""
+        if shard < 0:
+            return CONNECT_SECONDS
         client = self._clients[shard]
         deadline = max([call.deadline for call in client.pending() if call.then is None], default=inf)
         return min(client.cursor.handshake_timeout(), max(deadline - now, at_least))

@@ -176,6 +176,10 @@ class Command:
         """Return the command in RESP, without a session's ONCE wrapper."""
         return b"%b*%d\r\n%b" % (self.lead, self.count, self.body)
 
+    def wrapped(self, header: bytes) -> bytes:
+        """Return a lone read in RESP, after the four encoded arguments of CLERK READ."""
+        return b"*%d\r\n%b%b" % (self.count + 4, header, self.body)
+
 
 def to_bytes(word: object) -> bytes:
     """Convert a key, value or argument to bytes. Raises UsageError for an unsupported type."""

@@ -18,6 +18,9 @@ ASK_FOR_HEARTBEATS: Final = encode("HEARTBEAT")
 ASK_FOR_LEASES: Final = encode("CLERK", "LEASES")
 """Lets the leader answer the connection's reads under a lease. A proxy refuses it."""
 
+ASK_FOR_TERM: Final = encode("CLERK", "TERM")
+"""Asks a follower to confirm a read."""
+
 ASK_FOR_POSITIONS: Final = encode("CLERK", "POSITIONS")
 """Makes the node tell a subscriber its position in the log. A proxy or a node of 0.7.0 refuses it."""
 

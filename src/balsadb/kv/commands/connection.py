@@ -64,7 +64,9 @@ CLERK: Final = (
     sub("LEASES", 2, _MUTE, "Let the leader answer reads under a lease", _OWN, level=UNSHARED),
     sub("LEAVE", 2, _MUTE, "Treat long reads as after a half-close", _OWN, level=UNSHARED),
     sub("POSITIONS", 2, _MUTE, "Tell a subscriber its position in the log", _OWN, level=UNSHARED),
+    sub("READ", -5, _MUTE, "Run a read that the client confirms with followers", _OWN, level=UNSHARED),
     sub("RESUME", -3, _MUTE, "Return a subscriber's messages since a position", _OWN, level=UNSHARED),
+    sub("TERM", 2, _MUTE, "Return the Raft term, to confirm a read", _OWN, level=UNSHARED),
     sub("WATCH", -4, _MUTE, "Make a transaction depend on revisions of keys", _OWN, level=UNSHARED),
 )
 

@@ -1,8 +1,7 @@
-"""Answers a lone quick read under the leader's lease, between two turns and without a request (rule R7).
+"""Answers a lone quick read between two turns and without a request, if a lease or the client confirms it.
 
-It either answers as the general way would, or leaves no trace and declines. It also declines in the second
-half of a lease, so that the general way renews the lease, and runs the turns that collect what reads have
-observed.
+It either answers as the general way would, or leaves no trace and declines. It also declines now and then, so
+that the general way renews the lease, and runs the turns that collect what reads have observed.
 """
 
 from __future__ import annotations
@@ -18,12 +17,15 @@ from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.raft.node import Node
 from balsadb.raft.roles import Leader
 from balsadb.replica.applying.turn import Turn
+from balsadb.replica.reads.confirmation import ClientConfirmation
 from balsadb.replica.requests.intake import Intake
 from balsadb.replica.requests.request import Command, ConnectionOrder
 
 QUICK_UNITS: Final = 128
 QUICK_BYTES: Final = 64 * 1024
 """The most work, and the largest reply, of a quick read."""
+
+DECLINE_MS: Final = 25
 
 DECLINED: Final[list[Reply]] = []
 """Recognized by its identity. A read that fails is declined too, so that errors are handled in one place."""
@@ -36,24 +38,41 @@ def _abort() -> None:
 class QuickReads:
     """The short way of a read on the leader."""
 
-    def __init__(self, node: Node, machine: StateMachine, turn: Turn, intake: Intake) -> None:
+    def __init__(
+        self, node: Node, machine: StateMachine, turn: Turn, intake: Intake, confirmation: ClientConfirmation
+    ) -> None:
+        self._confirmation = confirmation
+        self._decline_at_ms = 0
         self._core = node.core
         self._lease_ms = node.core.options.lease_ms
         self._machine = machine
         self._turn = turn
         self._intake = intake
 
-    def answer(self, order: ConnectionOrder, command: Command, database: int, now_ms: int) -> Reply:
+    def answer(
+        self,
+        order: ConnectionOrder,
+        command: Command,
+        database: int,
+        now_ms: int,
+        header: list[bytes] | None = None,
+    ) -> Reply:
         """Return the reply to a command with the flag `fast`, or `DECLINED`.
 
-        `now_ms` is the monotonic clock, which must have been read after the command arrived.
+        `now_ms` is the monotonic clock, which must have been read after the command arrived. `header` is
+        that of a CLERK READ (rule R10); without one the read needs a lease (rule R7).
         """
         core = self._core
         machine = self._machine
         leader = core.state
-        if not (isinstance(leader, Leader) and (order.allows_leases or core.promise.leases_on)):
+        if not isinstance(leader, Leader):
             return DECLINED
-        if not leader.lease.is_fresh(now_ms, self._lease_ms):
+        if header is None:
+            allows_leases = order.allows_leases or core.promise.leases_on
+            if not (allows_leases and leader.lease.is_fresh(now_ms, self._lease_ms)):
+                return DECLINED
+        elif now_ms >= self._decline_at_ms or not self._confirmation.suffices(header):
+            self._decline_at_ms = now_ms + DECLINE_MS
             return DECLINED
         if machine.applied_index < max(core.log.commit_index, leader.first_index):  # rule R1
             return DECLINED

@@ -13,7 +13,8 @@ have been delayed and their sender deposed. So a node sends ReadIndex requests p
 reads.
 
 If `read-leases` is off, a lease confirms only reads of connections that allow it (rule R7). So it confirms no
-batch with another read in it, no batch that was asked earlier, and no bound on staleness.
+batch with another read in it, no batch that was asked earlier, and no bound on staleness. The same holds
+for a client that confirms its read itself (rule R10).
 """
 
 from __future__ import annotations
@@ -24,12 +25,13 @@ from typing import Final
 
 from balsadb.kv.protocol.reply import Reply
 from balsadb.raft.node import Node
-from balsadb.raft.reads import want_lease
+from balsadb.raft.reads import read_unconfirmed, want_lease
 from balsadb.raft.ready import ReadState
 from balsadb.raft.types import Index, Term
 from balsadb.replica.batching.reads import ReadBatching
 from balsadb.replica.batching.wait import Wait
 from balsadb.replica.limits import ReplicaOptions
+from balsadb.replica.reads.confirmation import ClientConfirmation
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.refusals import NO_LEADER, NOT_CONFIRMED
 from balsadb.replica.requests.request import Request, RequestKind
@@ -43,13 +45,13 @@ LOST_RESENDS: Final = 3
 class ReadIndexBatch:
     """Requests that wait for one read index."""
 
-    __slots__ = ("asked_ms", "is_leased", "requests")
+    __slots__ = ("asked_ms", "is_private", "requests")
 
-    def __init__(self, requests: list[Request], asked_ms: int, is_leased: bool) -> None:
+    def __init__(self, requests: list[Request], asked_ms: int, is_private: bool) -> None:
         self.requests = requests
         self.asked_ms = asked_ms
-        self.is_leased = is_leased
-        """True if a lease has confirmed them, because all their connections allow that."""
+        self.is_private = is_private
+        """True if a lease or the client confirms them, which proves nothing to others."""
 
 
 class Reads(RequestQueue):
@@ -58,6 +60,7 @@ class Reads(RequestQueue):
     def __init__(self, node: Node, options: ReplicaOptions) -> None:
         self._node = node
         self._options = options
+        self.confirmation = ClientConfirmation(node)
         self._probe_ms, self._idle_probe_ms = options.probe_ms, options.idle_probe_ms
         self._waiting: list[Request] = []
         self._asked: dict[int, ReadIndexBatch] = {}
@@ -132,6 +135,11 @@ class Reads(RequestQueue):
         if not (requests or is_probe):
             return
         self._context += 1
+        header = requests[0].confirmed_by if len(requests) == 1 and not (asked or is_probe) else None
+        if header is not None and self.confirmation.suffices(header):
+            read_unconfirmed(self._node.core, self._context)
+            asked[self._context] = ReadIndexBatch(requests, now_ms, True)
+            return
         allowing = 0
         for request in requests:
             if request.order.allows_leases:
@@ -201,7 +209,7 @@ class Reads(RequestQueue):
         requests: list[Request] = []
         while confirmed and confirmed[0][0] <= applied:
             batch = confirmed.popleft()[2]
-            if not batch.is_leased:
+            if not batch.is_private:
                 self._fresh_ms = max(self._fresh_ms or 0, batch.asked_ms)
             requests += [request for request in batch.requests if request.replies is None]
         return requests

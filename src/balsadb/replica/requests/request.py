@@ -68,6 +68,7 @@ class Request:
         "asker",
         "clock_ms",
         "commands",
+        "confirmed_by",
         "context",
         "costly",
         "deadline_ms",
@@ -119,6 +120,8 @@ class Request:
         """
         self.transaction = transaction
         """For a read: True to run all commands as one transaction with one array reply."""
+        self.confirmed_by: list[bytes] | None = None
+        """For a read that its client confirms, the header of its CLERK READ (rule R10)."""
         self.costly = False
         """For a read: True if it scans many keys, so that the node yields to other clients after it."""
         self.scripts = False

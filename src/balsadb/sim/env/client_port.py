@@ -13,6 +13,7 @@ from typing import cast
 
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.reply import Reply
+from balsadb.replica.reads.confirmation import unwrap
 from balsadb.replica.reads.quick_reads import DECLINED
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
@@ -105,15 +106,26 @@ class ClientPort(asyncio.Protocol):
         if self.state.tag and self._replies.blocking and not data.strip(b"\n"):
             self._end_wait()
         self._backlog += self._parser.feed(data)
-        if self.state.allows_leases and len(self._backlog) == 1 and not self._replies.items:
-            self._answer_at_once()
+        header = unwrap(self._backlog) if self._backlog else None
+        if (header or self.state.allows_leases) and len(self._backlog) == 1 and not self._replies.items:
+            self._answer_at_once(header)
+        if (
+            header
+            and self._backlog
+            and (request := self._dispatcher.make_request(self._backlog, self._order))
+        ):
+            self._backlog = []
+            request.confirmed_by = header
+            self._ask(request)
         self._advance()
 
-    def _answer_at_once(self) -> None:
+    def _answer_at_once(self, header: list[bytes] | None) -> None:
         command = self._dispatcher.as_quick_read(self._backlog[0])
         if command is not None:
             now_ms = self._server.monotonic_ms()
-            reply = self._replica.quick_reads.answer(self._order, command, self.state.database, now_ms)
+            reply = self._replica.quick_reads.answer(
+                self._order, command, self.state.database, now_ms, header
+            )
             if reply is not DECLINED:
                 self._backlog.clear()
                 self._transport.write(encode_reply(reply, False))
@@ -188,6 +200,7 @@ class ClientPort(asyncio.Protocol):
     def _answer(self, argv: list[bytes]) -> Reply:
         """Answer a command whose handler needs a whole node or `urandom`. Return None for any other."""
         state = self.state
+        confirmation = self._replica.queues.reads.confirmation
         match argv:
             case [b"CLERK", b"HELLO"] if self._replica.queues.shards.refusal is not None:
                 return self._replica.queues.shards.refusal
@@ -200,7 +213,10 @@ class ClientPort(asyncio.Protocol):
                     0,
                     directory_of(self._replica.view.shards.map, configuration.cluster_id.hex()),
                     lineage_of(self._replica),
+                    confirmation.offer({node: b"server:%d" % node for node in configuration.everyone()}),
                 ]
+            case [b"CLERK", b"TERM"]:
+                return confirmation.tell_term(id(self), self._server.monotonic_ms())
             case [b"HEARTBEAT"]:
                 if not state.heartbeat:
                     state.heartbeat, self._order.gapless = b"HEARTBEAT " + self._token, True

@@ -23,6 +23,7 @@ OPTIONS = ClerkOptions(
     leader_interval=1.0,
     session_ttl=1.5,
     heartbeat_timeout=0.45,
+    lone_reads_min=1,
 )
 """A Clerk's times, scaled down to the length of a run."""
 CONNECT_SECONDS_MAX = (0.001, 0.001, 0.001, 0.1)

@@ -16,6 +16,7 @@ from balsadb.client.core.router import Router
 from balsadb.client.core.shard.direct import DirectPath
 from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import Command, transaction
+from balsadb.client.protocol.handshake import ASK_FOR_TERM
 from balsadb.errors import CommandError, OutcomeUnknown, ReplyLost
 from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.raft.types import NodeId
@@ -27,10 +28,11 @@ from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action, Operation
 
 THINK_US_MAX = 100_000
+LONE_THINK_US_MAX = (5_000, 5_000, 5_000, 20_000, 200_000)
 NAP_US_MAX = 3_000_000
 """Maximum length of an occasional idle period, long enough for the Clerk's session to expire."""
 LONE_READS = 0.7
-"""How often a Clerk that asks for leases sends a lone GET, which the leader may answer at once."""
+"""How often a Clerk that asks for leases or confirms its reads sends a lone GET."""
 CALLS_MAX = 6
 """Maximum number of concurrent calls."""
 PATIENCE_SECONDS = (0.2, 1.0, 4.0)
@@ -74,6 +76,8 @@ class ClerkClient:
         self.number = number
         self.history: list[Operation] = []
         self.stopped = False
+        self.confirmed = 0
+        """Number of reads that followers have confirmed."""
         self._world = world
         self._rng = rng
         self._keys = keys
@@ -100,10 +104,12 @@ class ClerkClient:
     def begin(self) -> None:
         """Schedule the next calls after a random think time."""
         us_max = NAP_US_MAX if self._rng.random() < 0.03 else THINK_US_MAX
+        if self._world.plan.lone_reads:
+            us_max = self._rng.choice(LONE_THINK_US_MAX)
         self._world.scheduler.after(self._rng.randrange(us_max), self._go)
 
     def _go(self) -> None:
-        if not self.stopped and self._core.options.read_leases and self._rng.random() < LONE_READS:
+        if not self.stopped and self._reads_alone():
             self._submit([self._draw(0.0)])
             self._sockets.wake()
         elif not self.stopped:
@@ -113,6 +119,11 @@ class ClerkClient:
                 )
                 self._submit(self._draw_two() if has_two else [self._draw(self._rng.random())])
             self._sockets.wake()
+
+    def _reads_alone(self) -> bool:
+        return (
+            self._core.options.read_leases or self._world.plan.lone_reads
+        ) and self._rng.random() < LONE_READS
 
     def _draw(self, dice: float, key: bytes = b"") -> _Step:
         key = key or self._rng.choice(self._keys)
@@ -137,6 +148,7 @@ class ClerkClient:
 
     def _deliver(self, finished: list[Call]) -> None:
         for call in finished:
+            self.confirmed += bool(call.header) and call.error is None
             steps, called = self._calls.pop(call)
             replies = call.reply if isinstance(call.reply, list) else [call.reply] * len(steps)
             for step, reply in zip(steps, replies, strict=True):
@@ -212,7 +224,9 @@ class DirectClient(ClerkClient):
             return
         now = self._now()
         rng = self._rng
-        if self._core.options.sessions and len(self._keys) > 1 and rng.random() < 0.2:
+        if self._reads_alone():
+            calls = [[self._draw(0.0)]]
+        elif self._core.options.sessions and len(self._keys) > 1 and rng.random() < 0.2:
             calls = [self._draw_two()]
         else:
             calls = [[self._draw(rng.random())] for _ in range(rng.choice(PIPELINE_LENGTHS))]
@@ -229,6 +243,8 @@ class DirectClient(ClerkClient):
         direct = self._direct = [Call(command, command.kind, deadline) for command in commands]
         self._calls.update({call: (steps, now) for call, steps in zip(direct, calls, strict=True)})
         self._sockets.send(path.number, data)
+        for number in path.followers.links if path.header else ():
+            self._sockets.send(number, ASK_FOR_TERM)
         self._world.scheduler.after(
             DIRECT_US, lambda: self._sockets.wake() if direct is self._direct else None
         )
@@ -236,16 +252,22 @@ class DirectClient(ClerkClient):
     def _receive(self, number: int, data: bytes) -> bool:
         path = self._path
         direct = self._direct
-        if path is None or not direct or number != path.number:
+        if path is None or not direct:
             return False
-        path.received.append(data)
+        if number == path.number:
+            path.received.append(data)
+        elif path.header and number in path.followers.awaited:
+            self._core.received(number, data, self._now())
+        else:
+            return False
         framer = ReplyFramer()
         replies = framer.feed(b"".join(path.received))
         ends = list(accumulate([call.command.led + 1 for call in direct]))
         is_whole = len(replies) == ends[-1] and framer.is_empty
-        if any(isinstance(reply, ErrorReply) for reply in replies) or (
-            len(replies) >= ends[-1] and not is_whole
-        ):
+        has_failed = any(isinstance(reply, ErrorReply) for reply in replies)
+        if path.header and path.followers.awaited and not has_failed:
+            return True
+        if has_failed or (len(replies) >= ends[-1] and not (is_whole and path.is_confirmed)):
             self._leave_path()
             self._sockets.wake()
         elif is_whole:
@@ -253,7 +275,7 @@ class DirectClient(ClerkClient):
             self.answered_directly += 1
             self._direct = []
             for call, end in zip(direct, ends, strict=True):
-                call.reply = replies[end - 1]
+                call.reply, call.header = replies[end - 1], path.header
             self._deliver(direct)
         return True
 

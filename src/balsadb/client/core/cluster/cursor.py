@@ -150,9 +150,13 @@ class Cursor:
             return False  # a node that keeps naming a dead leader would keep the later servers from a turn
         return leader in self.servers and not self.is_suspect(leader)
 
+    def knows(self, address: Address) -> bool:
+        """Tell whether an address is configured or has worked. A reported one may be out of reach."""
+        return address in self._given or address in self.shard.reachable
+
     def take_leader(self, leader: Address) -> bool:
         """Make the leader the next server, unless its reported address may be out of this client's reach."""
-        if leader not in self._given and leader not in self.shard.reachable:
+        if not self.knows(leader):
             return False
         self._candidate = leader
         self.leader = leader

@@ -35,6 +35,16 @@ class ShardRow(NamedTuple):
     divides: bool = False
 
 
+class Quorum(NamedTuple):
+    """Followers that can confirm a read of their leader (rule R10)."""
+
+    term: bytes
+    """The cluster id and the term."""
+    ids: bytes
+    """Separated by commas."""
+    addresses: list[Address]
+
+
 class Hello(NamedTuple):
     """A reply to CLERK HELLO. That of a proxy has only a tag."""
 
@@ -46,6 +56,8 @@ class Hello(NamedTuple):
     """The log index at which the connection's user was created."""
     origin: Origin | None = None
     shards: Sequence[ShardRow] = ()
+    quorums: Sequence[Quorum] = ()
+    """What a leader offers, the best first."""
 
 
 UNKNOWN_NODE: Final = Hello([])
@@ -60,10 +72,12 @@ def read_hello(reply: object) -> Hello:
             user,
             [bytes(family), bytes(shard), list(rows), *_],
             [bytes(id), list(ids), int(start), *_],
-            *_,
+            *more,
         ]:
             origin = Origin(family, shard, id, frozenset([one for one in ids if type(one) is bytes]), start)
-            return Hello(read_members(members), tag + b" ", user, origin, _read_rows(rows))
+            return Hello(
+                read_members(members), tag + b" ", user, origin, _read_rows(rows), _read_quorums(more[:1])
+            )
         case [bytes(tag), members, user, *_]:
             return Hello(read_members(members), tag + b" ", user)
     return UNKNOWN_NODE
@@ -76,6 +90,15 @@ def _read_rows(rows: list[object]) -> list[ShardRow]:
             case [bytes(key), list(databases), bytes(addresses), int(first), int(divides)]:
                 numbers = [one for one in databases if type(one) is int]
                 found.append(ShardRow(key, numbers, read_addresses(addresses), first % SLOTS, bool(divides)))
+    return found
+
+
+def _read_quorums(parts: list[object]) -> list[Quorum]:
+    found: list[Quorum] = []
+    for row in parts[0] if parts and isinstance(parts[0], list) else []:
+        match row:
+            case [bytes(term), bytes(ids), bytes(text)] if len(read_addresses(text)) == ids.count(b",") + 1:
+                found.append(Quorum(term, ids, read_addresses(text)))
     return found
 
 

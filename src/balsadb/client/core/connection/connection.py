@@ -73,7 +73,7 @@ class Connection:
         """True in the states that take calls."""
         self.dialect = Dialect()
         self.hello = UNKNOWN_NODE
-        """What the node has said about itself in the handshake."""
+        """What the node has said about itself in the handshake, with the quorums that it has last offered."""
         self.is_forming = False
         """True if the node had no cluster id then."""
         self.history: History | None = None
@@ -201,6 +201,7 @@ class Connection:
                 call.deadline += command.seconds  # nothing will extend it
         if call.first_sent:
             self._context.retries += 1
+            call.header = b""
         else:
             call.first_sent = self._context.now
         call.early = b""
@@ -213,7 +214,7 @@ class Connection:
             return call.session.encode(command, call.sequence, wait is not None and wait.is_last)
         if call.kind is _PLAIN:
             self._has_plain = True
-        return command.encoded()
+        return command.wrapped(call.header) if call.header else command.encoded()
 
     def calls(self) -> list[Call]:
         """Return the calls that await replies."""
@@ -288,7 +289,9 @@ class Connection:
     def _read_other(self, what: Before | None, reply: Any) -> Event | None:
         """Read the reply to the query for the members, or one that is not the last of its call."""
         if what is None:
-            return Members(read_hello(self.decode(reply)))
+            hello = read_hello(self.decode(reply))
+            self.hello = self.hello._replace(quorums=hello.quorums)
+            return Members(hello)
         call = what.call
         assert call.before is not None
         call.before.append(reply)

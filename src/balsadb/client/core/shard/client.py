@@ -27,6 +27,7 @@ from balsadb.client.core.shard.abandoned_reads import LONG_SECONDS, AbandonedRea
 from balsadb.client.core.shard.call_queue import CallQueue
 from balsadb.client.core.shard.connections import Connections
 from balsadb.client.core.shard.connector import Connector
+from balsadb.client.core.shard.followers import Followers
 from balsadb.client.core.shard.retry_rule import RetryRule
 from balsadb.client.core.shard.session_keeper import SessionKeeper
 from balsadb.client.core.spread.division import slots_named
@@ -65,6 +66,7 @@ class ShardClient:
         self.connections = Connections(context, cursor, self.keeper, self.rule, index, by_number)
         self.connector = Connector(context, cursor, self.queue, self.rule, self.connections)
         self.abandoned = AbandonedReads(context, self.queue, self.connections)
+        self.followers = Followers(context, cursor, self.queue)
         self._context = context
         self._answering: Connection | None = None  # the connection that has last answered a call
         self._only: set[Call] | None = None
@@ -74,6 +76,7 @@ class ShardClient:
         self.cursor.allow_any_shard(False)
         self.connections.aim(handshake.database, handshake.slot)
         self.connector.set_handshake(handshake, self._answering)
+        self.followers.set_logins(handshake.logins)
 
     def restrict(self, only: set[Call] | None) -> None:
         """Send only these calls and those about the session; with None, send all again."""
@@ -101,6 +104,7 @@ class ShardClient:
         """Leave the session, close the connections, and fail all pending calls."""
         self.keeper.drop()
         self.connections.close_all(reason)
+        self.followers.close()
         self.rule.give_up(reason)
 
     # ------------------------------------------------------------------ sending
@@ -112,7 +116,7 @@ class ShardClient:
         listens = connections.listens
         if not (self.queue.ready or self.queue.held or listens):
             return
-        if connections.draining is not None or context.is_closed:
+        if connections.draining is not None or context.is_closed or self.followers.hold_back(connections.all):
             return
         connections.follow_map()
         if context.has_breaker and context.now < self.cursor.shard.down_until and not listens:
@@ -128,8 +132,9 @@ class ShardClient:
             if is_unbound or self.rule.may_send(call, connection.history):
                 calls.append(call)
         if calls:
-            may_ask = not (listens or connection.dialect.needs_login)
-            connection.send(calls, may_ask and self.cursor.claim_refresh(), listens)
+            asks = not (listens or connection.dialect.needs_login) and self.cursor.claim_refresh()
+            if asks or listens or not self.followers.send(calls[0], connection):
+                connection.send(calls, asks, listens)
 
     def idle_connection(self) -> Connection | None:
         """Return the connection that would take a call at once, if it has served and nothing else goes on."""
@@ -220,6 +225,9 @@ class ShardClient:
         if (again or connection.state is _REFUSED) and _must_follow_retry(connection, call):
             again.append(call)
             return 0
+        if call.header and not self.followers.has_confirmed:
+            self.followers.hold(call, reply)
+            return _SERVES
         if call.session is not None:
             if call.is_open and call.wait is not None and not call.wait.is_last and reply in NULLS:
                 # The session has not stored this reply, so an earlier attempt may have popped an element, or
@@ -263,7 +271,8 @@ class ShardClient:
             again.append(call)
             return 0
         error_class = self._classify(connection, refusal)
-        if self.rule.refused(refusal, error_class):
+        is_unconfirmed = call.header and error_class not in TEMPORARY and not self.followers.has_confirmed
+        if is_unconfirmed or self.rule.refused(refusal, error_class):
             again.append(call)
         if error_class in TEMPORARY:
             self._learn(connection, refusal.cause, refusal.redirect)
@@ -334,6 +343,7 @@ class ShardClient:
         queue = self.queue
         connections = self.connections
         when = inf if self.keeper.session is None else self.keeper.renew_at()
+        when = min(when, self.followers.wait_until)
         is_unconnected = connections.current is None and connections.draining is None
         if is_unconnected and (queue.ready or queue.held or connections.listens):
             when = min(when, self.cursor.paused_until)
@@ -353,6 +363,8 @@ class ShardClient:
         """Time out connections and calls, and keep the session alive."""
         now = self._context.now
         connections = self.connections
+        if now >= self.followers.wait_until:
+            self.followers.fail(now)
         if self._context.paused_at is None:
             for connection in connections.all:
                 if self.queue.blocked and now >= connection.interrupt_at():

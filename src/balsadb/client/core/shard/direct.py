@@ -37,6 +37,10 @@ class DirectPath:
         """What has arrived for them. The frontend adds to it."""
         self.used_at = context.now
         """When the latest commands were sent."""
+        self.header = b""
+        """Set if they are one read for `followers` to confirm. The frontend asks them, and passes on what
+        they send."""
+        self.followers = client.followers
         self._context = context
         self._client = client
         self._connection = connection
@@ -62,11 +66,17 @@ class DirectPath:
             session = self._client.keeper.session
             if session is None or session.must_be_replaced(now, inf):
                 return b""
+        quorums = self._connection.hello.quorums
+        self.header = b""
+        if quorums and session is None and len(commands) == 1 and self.followers.suits(commands[0], now):
+            self.header = self.followers.ask(quorums, now)
+            if not self.header:
+                return b""
         numbers: list[int] = []
         data = b""
         for command in commands:
             if session is None or command.kind is _READ:
-                data += command.encoded()
+                data += command.wrapped(self.header) if self.header else command.encoded()
             else:
                 numbers.append(session.next_number())
                 data += session.encode(command, numbers[-1])
@@ -75,6 +85,11 @@ class DirectPath:
         self.used_at = now
         self.commands = commands
         return data
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Tell whether the replies count, if they are successes."""
+        return not self.header or self.followers.has_confirmed
 
     def succeeded(self, now: float) -> bytes:
         """Note that `received` is exactly the commands' replies, and that none is an error. Return it."""
@@ -101,6 +116,7 @@ class DirectPath:
         queue = self._client.queue
         for place, call in enumerate(calls):
             call.ordered = True
+            call.header = self.header
             if self._session is not None and place < len(self._numbers):
                 call.session = self._session
                 call.sequence = self._numbers[place]

@@ -24,6 +24,7 @@ from balsadb.server.clients.services.positions import Names, read_position
 
 TAG_BYTES: Final = 8
 
+_NOT_ALONE: Final = ErrorReply(b"ERR CLERK READ must be the only command in flight")
 _WITHOUT_MULTI: Final = ErrorReply(b"ERR CLERK WATCH without MULTI")
 _WITHOUT_HELLO: Final = ErrorReply(b"ERR CLERK POSITIONS without CLERK HELLO")
 _WITHOUT_POSITIONS: Final = ErrorReply(b"ERR CLERK RESUME without CLERK POSITIONS")
@@ -34,8 +35,21 @@ def _hello(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
         return refusal
     if not client.tag:
         client.tag = urandom(TAG_BYTES).hex().encode() + b" "  # random, so that no script can imitate it
-    members = slot_ranges(groups(view.status()))
-    return [client.tag[:-1], members, client.born, view.shards.directory(), view.shards.lineage()]
+    shards = groups(view.status())
+    addresses = {site.id: b"%b:%d" % (site.host, site.port) for site in shards[0].ranked}
+    return [
+        client.tag[:-1],
+        slot_ranges(shards),
+        client.born,
+        view.shards.directory(),
+        view.shards.lineage(),
+        view.registry.replica.queues.reads.confirmation.offer(addresses),
+    ]
+
+
+def _term(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
+    registry = view.registry
+    return registry.replica.queues.reads.confirmation.tell_term(client.id, registry.clock.monotonic_ms())
 
 
 def _leases(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
@@ -83,7 +97,9 @@ CLERK: Final = Container(
         b"LEASES": _leases,
         b"LEAVE": _leave,
         b"POSITIONS": _positions,
+        b"READ": lambda *_: _NOT_ALONE,
         b"RESUME": lambda *_: _WITHOUT_POSITIONS,
+        b"TERM": _term,
         b"WATCH": lambda *_: _WITHOUT_MULTI,
     },
 )

@@ -18,6 +18,7 @@ from balsadb.server.clients.context.client_state import ClientState
 
 if TYPE_CHECKING:
     from balsadb.kv.state.cluster_settings import ClusterSettings
+    from balsadb.replica.replica import Replica
     from balsadb.server.clients.context.settings import Settings
     from balsadb.server.clients.services.acl_log import AclLog
     from balsadb.server.clients.services.hotkeys import KeyFrequency
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from balsadb.server.clients.services.subscriber_counts import SubscriberCounts
     from balsadb.server.clients.services.subscriptions import Subscriptions
     from balsadb.server.clients.services.tracking import Tracking
+    from balsadb.server.runtime.clock import Clocks
     from balsadb.server.telemetry.counters import CommandCounts
     from balsadb.shards.broadcasts import Broadcasts
     from balsadb.shards.liveness import Liveness
@@ -161,6 +163,12 @@ class RegistryView(Protocol):
 
     @property
     def heartbeats(self) -> HeartbeatSender: ...
+
+    @property
+    def replica(self) -> Replica: ...
+
+    @property
+    def clock(self) -> Clocks: ...
 
     def clients(self) -> Sequence[ClientState]: ...
 

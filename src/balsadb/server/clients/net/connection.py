@@ -19,6 +19,7 @@ from typing import Final, cast
 
 from balsadb.kv.protocol.errors import ViewClosed
 from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.replica.reads.confirmation import unwrap
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.auth.logins import Attempt
 from balsadb.server.auth.passwords import DEFAULT, NO_USER
@@ -262,11 +263,12 @@ class ClientConnection(Client):
         """Submit newly parsed commands as one request, or else add them to the backlog of groups."""
         registry = self._registry
         incoming = self._input
+        header = unwrap(commands)
         if (
-            (self.state.allows_leases or registry.has_leases)
+            (header is not None or self.state.allows_leases or registry.has_leases)
             and len(commands) == 1
             and self._flow.is_idle()
-            and answer_at_once(registry, self, self._dispatcher, self._order, commands[0])
+            and answer_at_once(registry, self, self._dispatcher, self._order, commands[0], header)
         ):
             return
         if (
@@ -279,6 +281,7 @@ class ClientConnection(Client):
             incoming.backlog += commands
             self._advance()
             return
+        request.confirmed_by = header
         self._submit_request(request)
         if incoming.eof or not incoming.parser.at_boundary:
             self._end_of_input()

@@ -1,4 +1,4 @@
-"""Sends the reply to a lone quick read at once, if the leader's lease allows it (rule R7).
+"""Sends the reply to a lone quick read at once, if a lease or the client confirms it (rules R7, R10).
 
 This does for such a read what the end of a turn does for a request. `replica.reads.quick_reads` runs it.
 """
@@ -23,6 +23,7 @@ def answer_at_once(
     dispatcher: Dispatcher,
     order: ConnectionOrder,
     argv: list[bytes],
+    header: list[bytes] | None,
 ) -> bool:
     """Answer the command of a client with no reply or push pending. Return False if it needs a request."""
     state = client.state
@@ -34,7 +35,7 @@ def answer_at_once(
         return False
     replica = registry.replica
     order.allows_leases = state.allows_leases
-    reply = replica.quick_reads.answer(order, command, state.database, registry.clock.monotonic_ms())
+    reply = replica.quick_reads.answer(order, command, state.database, registry.clock.monotonic_ms(), header)
     if reply is _DECLINED:
         return False
     dispatcher.count_quick_read(argv)
