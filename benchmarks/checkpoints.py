@@ -18,8 +18,8 @@ import redis
 from langgraph.checkpoint.base import empty_checkpoint
 from langgraph.checkpoint.redis import RedisSaver
 
-from balsadb.testing import LocalCluster
 from harness import BenchError, cpu_seconds, split_address
+from restarted import RestartedCluster
 from tables import Runs
 
 CLIENTS = 32
@@ -75,8 +75,7 @@ def repeat(address: str, trips: list[tuple[bytes, int]], id: bytes) -> int:
 def checkpoint_rates(runs: int) -> Runs:
     """Return the rate, and the CPU time of the leader."""
     results: Runs = {}
-    with LocalCluster(nodes=3) as cluster, ThreadPoolExecutor(CLIENTS) as pool:
-        cluster.wait_ready()
+    with RestartedCluster(nodes=3) as cluster, ThreadPoolExecutor(CLIENTS) as pool:
         leader = cluster.nodes[cluster.wait_leader()]
         trips, id = record(leader.client_address)
         for _ in range(runs):

@@ -27,6 +27,7 @@ from experiment import Experiment
 from harness import BenchError, Machine, cpu_seconds, pack_command, run_main, say, split_address
 from kit.waiting import wait_until
 from report import OURS, REDIS, Score, print_rows, print_scores
+from restarted import flush
 from systems import Ours, Redis
 from workloads import EXPIRY, TTL_SECONDS, WORKLOADS, Workload
 
@@ -47,6 +48,7 @@ class Target:
         self._socket = socket.create_connection(split_address(address), PATIENCE_SECONDS)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._reader = hiredis.Reader()
+        self._address = address
         self._pid = pid
 
     def close(self) -> None:
@@ -71,7 +73,8 @@ class Target:
 
     def load(self, commands: list[bytes]) -> None:
         """Replace the data with what the commands write, and wait until the server is idle."""
-        self.send([pack_command("FLUSHALL"), *commands])
+        flush(self._address)
+        self.send(commands)
 
         def quiet() -> bool:
             before = cpu_seconds(self._pid)

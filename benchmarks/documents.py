@@ -24,10 +24,10 @@ from typing import Any, Protocol
 import redis
 
 import postgres
-from balsadb.testing import LocalCluster
 from checkpoints import checkpoint_rates
 from harness import BenchError, answers, memory_mib, run_main, say
 from kit.waiting import wait_until
+from restarted import RestartedCluster
 from tables import PAGE, Runs, table, written
 
 BATCH = 100
@@ -67,7 +67,7 @@ class Store(Protocol):
 class Node:
     """One node of ours."""
 
-    def __init__(self, cluster: LocalCluster) -> None:
+    def __init__(self, cluster: RestartedCluster) -> None:
         self._cluster = cluster
         schema = "$.user AS user TAG $.state AS state TAG $.total AS total NUMERIC"
         self.connect().execute_command(*f"FT.CREATE orders ON JSON PREFIX 1 order: SCHEMA {schema}".split())
@@ -220,7 +220,7 @@ def main() -> int:
     programs = postgres.programs_in(options.postgres)
     with contextlib.ExitStack() as stack:
         for size in options.documents:
-            stores[f"BalsaDB, {size:,}"] = Node(stack.enter_context(LocalCluster(nodes=1))), size
+            stores[f"BalsaDB, {size:,}"] = Node(stack.enter_context(RestartedCluster(nodes=1))), size
         ours = list(stores)
         for size in options.documents:
             server = stack.enter_context(postgres.running(programs, shared_buffers="256MB"))

@@ -18,6 +18,7 @@ import balsadb.redis
 from experiment import Experiment
 from harness import BenchError, resp_call, split_address
 from report import OURS, REDIS
+from restarted import flush
 from systems import Ours, Redis
 
 POLICIES = "allkeys-lru", "allkeys-lfu", "allkeys-random"
@@ -47,9 +48,15 @@ def serve(client: redis.Redis, batch: list[str]) -> int:
     return len(batch) - len(missed)
 
 
+def empty(client: redis.Redis) -> None:
+    """Remove the limit and the keys."""
+    client.config_set("maxmemory", 0)
+    flush("{host}:{port}".format_map(client.get_connection_kwargs()))
+
+
 def replay(client: redis.Redis, policy: str, limit: int, fit: int, reads: int) -> tuple[float, float]:
     """Return the hit rate and the mean number of keys in the second half of the trace."""
-    client.flushall()
+    empty(client)
     client.config_set("maxmemory", limit, "maxmemory-policy", policy)
     hits = 0
     keys = []
@@ -64,8 +71,7 @@ def replay(client: redis.Redis, policy: str, limit: int, fit: int, reads: int) -
 
 def redis_limit(client: redis.Redis, keys: int) -> int:
     """Return the `maxmemory` at which Redis holds this many keys."""
-    client.flushall()
-    client.config_set("maxmemory", 0)
+    empty(client)
     for start in range(0, keys, BATCH):
         serve(client, [f"key:{number:08}" for number in range(start, min(keys, start + BATCH))])
     return int(client.info("memory")["used_memory"])

@@ -16,9 +16,10 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
-from balsadb.testing import LocalCluster, LocalNode
+from balsadb.testing import LocalNode
 from harness import BenchError, require_program, run_output
 from loads import compile_c
+from restarted import RestartedCluster
 
 NODES = 3
 WAKING_US = 60
@@ -90,7 +91,7 @@ def _enter(namespace: int) -> None:
         raise BenchError(f"could not change the network namespace: {os.strerror(ctypes.get_errno())}")
 
 
-class LanCluster(LocalCluster):
+class LanCluster(RestartedCluster):
     """A cluster whose nodes are on a `Lan`."""
 
     def __init__(self, lan: Lan, directory: Path, settings: Mapping[str, object] | None, **more: Any) -> None:

@@ -25,8 +25,8 @@ from typing import Any
 
 import hiredis
 
-from balsadb.testing import LocalCluster
 from harness import BenchError, Machine, cpu_seconds, pack_command, run_main, run_output, say, split_address
+from restarted import RestartedCluster
 from tables import PAGE, written
 
 VALUE_BYTES = 50_000
@@ -169,7 +169,7 @@ def main() -> None:
         facts = [line for line in Machine.inspect(Path(name)).lines() if not line.startswith("BalsaDB")]
         print(*facts, run_output([str(options.server), "--version"], PATIENCE_SECONDS), sep="\n")
         with (
-            LocalCluster(
+            RestartedCluster(
                 1, directory=name, command=[str(options.server), "serve"], settings=SETTINGS
             ) as cluster,
             socket.create_connection(split_address(cluster.servers[0]), PATIENCE_SECONDS) as connection,

@@ -18,9 +18,9 @@ from concurrent.futures import ThreadPoolExecutor
 from balsadb import BlockingClerk
 from balsadb.cli.shard.split import Split
 from balsadb.client.tools.contact import Contact
-from balsadb.testing import LocalCluster
 from experiment import Experiment
 from harness import BenchError
+from restarted import RestartedCluster
 
 BATCH_KEYS = 5_000
 VALUE = b"v" * 32
@@ -74,7 +74,7 @@ def fill(clerk: BlockingClerk[bytes], keys: int) -> None:
 def split(keys: int) -> dict[str, float]:
     """Fill a cluster and split it. Return the pause in each database."""
     with (
-        LocalCluster(nodes=3) as cluster,
+        RestartedCluster(nodes=3) as cluster,
         BlockingClerk(cluster.servers, timeout=300) as home,
         BlockingClerk(cluster.servers, db=1, timeout=300) as moving,
     ):

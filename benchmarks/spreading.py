@@ -28,6 +28,7 @@ from balsadb.client.tools.contact import Contact
 from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
 from balsadb.testing import LocalCluster
 from harness import BenchError, cpu_seconds, pack_command, raft_fact, run_main, say, split_address
+from restarted import RestartedCluster, restart
 from simulated_shards import SimulatedShards
 from tables import PAGE, Runs, table, written
 
@@ -220,19 +221,26 @@ def double(home: LocalCluster, clusters: list[LocalCluster]) -> list[LocalCluste
     return [one for pair in zip(clusters, new, strict=True) for one in pair]
 
 
+def _shards(clusters: Sequence[LocalCluster]) -> list[Shard]:
+    width = SLOTS // len(clusters)
+    return [Shard(one, range(at * width, (at + 1) * width)) for at, one in enumerate(clusters)]
+
+
 def measure_processes(tables: Tables, sizes: Sequence[int], runs: int) -> None:
     """Measure a cluster of each size. They take turns, and the others are paused meanwhile."""
     with contextlib.ExitStack() as stack:
         families = []
         for size in sizes:
             say(f"starting {size} shards")
-            home = stack.enter_context(LocalCluster(nodes=3, settings={"election-timeout-ms": 3_000}))
-            clusters = [home]
+            home = stack.enter_context(RestartedCluster(nodes=3, settings={"election-timeout-ms": 3_000}))
+            clusters: list[LocalCluster] = [home]
             while len(clusters) < size:
                 clusters = double(home, clusters)
             time.sleep(5 * (size > 1))  # the shards learn of each other, and remove their learners
-            width = SLOTS // size
-            shards = [Shard(one, range(at * width, (at + 1) * width)) for at, one in enumerate(clusters)]
+            drive(_shards(clusters), "SET", 1, PIPELINE, 0, 0)
+            for one in clusters[1:]:
+                restart(one)
+            shards = _shards(clusters)
             drive(shards, "SET", 1, PIPELINE, 1, 0)
             families.append((shards, stack.enter_context(BlockingClerk(home.servers))))
             _signal(shards, signal.SIGSTOP)

@@ -17,7 +17,6 @@ from types import TracebackType
 from typing import Self
 
 import balsadb
-from balsadb.testing import LocalCluster
 from harness import (
     Server,
     answers,
@@ -30,6 +29,7 @@ from harness import (
 )
 from kit.waiting import wait_until
 from lan import Lan, LanCluster
+from restarted import RestartedCluster
 
 START_SECONDS = 60.0
 SETTLED_SECONDS = 0.5
@@ -83,7 +83,7 @@ class System(ABC):
 
 
 class Ours(System):
-    """Three nodes of BalsaDB, each a process with default settings unless others are given."""
+    """Three restarted nodes of BalsaDB, each a process with default settings unless others are given."""
 
     name = "BalsaDB"
     durability = "fdatasync has returned on a majority of 3 nodes"
@@ -98,13 +98,12 @@ class Ours(System):
     ) -> None:
         self.version = balsadb.__version__
         if lan is None:
-            self.cluster = LocalCluster(nodes, directory=directory, settings=settings, command=command)
+            self.cluster = RestartedCluster(nodes, directory=directory, settings=settings, command=command)
         else:
             self.cluster = LanCluster(lan, directory, settings=settings, command=command)
 
     def start(self) -> None:
-        self.cluster.start()
-        self.cluster.wait_ready(START_SECONDS)
+        self.cluster.__enter__()
         self._settle()
 
     def close(self) -> None:

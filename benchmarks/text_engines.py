@@ -17,11 +17,11 @@ from typing import Any
 import redis
 
 import postgres
-from balsadb.testing import LocalCluster
 from balsadb.version import __version__, is_compiled
 from harness import cpu_seconds, memory_mib, raft_fact, resp_call
 from kit.waiting import wait_until
 from passages import Kind, Passage
+from restarted import RestartedCluster
 
 OURS = "BalsaDB"
 FTS5 = "SQLite FTS5"
@@ -89,7 +89,7 @@ def _union_or_phrase(kind: Kind, query: str, operator: str) -> str:
 class Node(Engine):
     """One node of ours, with default settings."""
 
-    def __init__(self, cluster: LocalCluster) -> None:
+    def __init__(self, cluster: RestartedCluster) -> None:
         self.directory = cluster.directory
         self._cluster = cluster
         self._client: Any = redis.Redis.from_url(
@@ -330,7 +330,7 @@ _Host.register(TANTIVY, Tantivy)
 def started(name: str, programs: Path | None) -> Iterator[Engine]:
     """Run an empty system. `programs` are PostgreSQL's."""
     if name == OURS:
-        with LocalCluster(nodes=1) as cluster:
+        with RestartedCluster(nodes=1) as cluster:
             yield Node(cluster)
     elif name == POSTGRES:
         with postgres.running(

@@ -26,10 +26,10 @@ import numpy as np
 import redis
 
 import postgres
-from balsadb.testing import LocalCluster
 from embeddings import embeddings
 from harness import answers, cpu_seconds, memory_mib, run_main, say
 from kit.waiting import wait_until
+from restarted import RestartedCluster
 from tables import PAGE, Runs, table, written
 
 NEAREST = 10
@@ -67,7 +67,7 @@ class Store(Protocol):
 class Node:
     """One node of ours."""
 
-    def __init__(self, cluster: LocalCluster, algorithm: str) -> None:
+    def __init__(self, cluster: RestartedCluster, algorithm: str) -> None:
         self._cluster, self._algorithm = cluster, algorithm
 
     def connect(self) -> Any:
@@ -151,7 +151,7 @@ class Table:
 def started(column: str, programs: Path | None, cache: str) -> Iterator[Store]:
     """Run the server of a column."""
     if column.startswith("BalsaDB"):
-        with LocalCluster(nodes=1, settings={"vector-cache-bytes": cache}) as cluster:
+        with RestartedCluster(nodes=1, settings={"vector-cache-bytes": cache}) as cluster:
             yield Node(cluster, column.split()[-1])
         return
     settings = {"shared_buffers": "1GB", "maintenance_work_mem": "1GB"}
