@@ -8,7 +8,7 @@ import json
 import random
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
@@ -202,7 +202,6 @@ def measure_queues(experiment: Experiment) -> None:
         "Celery, `redis://`": f"redis://{ours.leader_address()}/2",
     }
     leader = ours.pids()["leader"]
-    cost = "CPU of the leader, µs a job"
     workers = []
     for number, (name, url) in enumerate(urls.items()):
         tasks = Tasks(name, url, experiment.directory / f"worker{number}")
@@ -213,35 +212,57 @@ def measure_queues(experiment: Experiment) -> None:
     for tasks in experiment.turns(workers):
         used = _stopwatch(leader)
         rate, count = tasks.measure(2 * experiment.seconds, TASKS_IN_FLIGHT)
-        if tasks.name == REDIS:
-            for row in urls.keys() - {REDIS}:
-                experiment.note("queues", row, REDIS, rate)
-        else:
-            experiment.note("queues", tasks.name, cost, 1e6 * used() / count)
-            experiment.note("queues", tasks.name, OURS, rate)
-    jobs = max(1, int(JOBS * experiment.scale))
-    _run_jobs(redis.address, 1)  # imports RQ
-    for column, address in experiment.turns([(OURS, ours.leader_address()), (REDIS, redis.address)], 1 / 4):
-        used = _stopwatch(leader)
-        began = time.monotonic()
-        _run_jobs(address, jobs)
-        experiment.note("queues", "RQ", column, jobs / (time.monotonic() - began))
-        if column == OURS:
-            experiment.note("queues", "RQ", cost, 1e6 * used() / jobs)
+        _note_jobs(experiment, tasks.name, urls, rate, used() / count)
+    _measure_rq(experiment, ours, redis)
 
 
-def _run_jobs(address: str, count: int) -> None:
-    """Enqueue jobs of RQ that do nothing, and run them in this process."""
+def _measure_rq(experiment: Experiment, ours: Ours, peer: Redis) -> None:
     import redis
+    import rq
+
+    import balsadb.redis.rq
+
+    ways = {
+        "RQ": (redis, f"redis://{ours.leader_address()}/3", rq.SimpleWorker),
+        REDIS: (redis, f"redis://{peer.address}/3", rq.SimpleWorker),
+        "RQ, `balsadb.redis.rq`": (
+            balsadb.redis,
+            f"balsadb://{','.join(ours.cluster.servers)}/3",
+            balsadb.redis.rq.SimpleWorker,
+        ),
+    }
+    leader = ours.pids()["leader"]
+    jobs = max(1, int(JOBS * experiment.scale))
+    for way in ways.values():
+        _run_jobs(*way, 1)
+    for name, way in experiment.turns(ways.items(), 1 / 4):
+        used, began = _stopwatch(leader), time.monotonic()
+        _run_jobs(*way, jobs)
+        _note_jobs(experiment, name, ways, jobs / (time.monotonic() - began), used() / jobs)
+
+
+def _note_jobs(experiment: Experiment, name: str, names: Iterable[str], rate: float, cpu: float) -> None:
+    """Record a run. One of Redis is the peer of all other rows of its library."""
+    if name == REDIS:
+        for row in names:
+            if row != REDIS:
+                experiment.note("queues", row, REDIS, rate)
+    else:
+        experiment.note("queues", name, "CPU of the leader, µs a job", 1e6 * cpu)
+        experiment.note("queues", name, OURS, rate)
+
+
+def _run_jobs(library: Any, url: str, worker_class: Any, count: int) -> None:
+    """Enqueue jobs of RQ that do nothing, and run them in this process."""
     import rq
 
     # A worker installs signal handlers of its own, and leaves them.
     handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
-    with redis.Redis.from_url(f"redis://{address}/3") as connection:
+    with library.from_url(url) as connection:
         queue = rq.Queue(connection=connection)
         for _ in range(count):
             queue.enqueue("os.getpid")
-        worker: Any = rq.SimpleWorker([queue], connection=connection)
+        worker = worker_class([queue], connection=connection)
         # At its end, a worker sometimes waits a minute for the thread that listens for remote commands.
         worker.subscribe = lambda: None
         worker.work(burst=True, logging_level="ERROR")

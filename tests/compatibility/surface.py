@@ -46,6 +46,7 @@ PLUGINS = {
     "balsadb.django.sessions": "SessionStore",
     "balsadb.redis.celery": "Backend",
     "balsadb.redis.kombu": "Transport",
+    "balsadb.redis.rq": "Worker",
 }
 """Modules with the class that settings name. Importing them would take other packages."""
 BY_NAME = "balsadb.ClerkOptions", "balsadb.ServeConfig"

@@ -64,7 +64,8 @@ def test_no_interpreted_class_derives_from_a_compiled_one():
         name = path.relative_to(SOURCE).with_suffix("").as_posix().replace("/", ".")
         if name in compiled or not re.search(r"^class \w+\(", path.read_text(), re.MULTILINE):
             continue
-        if name.startswith(("balsadb.redis.kombu", "balsadb.redis.celery", "balsadb.django")):
+        plugins = "balsadb.redis.kombu", "balsadb.redis.celery", "balsadb.django"
+        if name.startswith(plugins) or name == "balsadb.redis.rq":
             continue  # their bases are those of packages that may not be installed
         for kind in vars(importlib.import_module(name.removesuffix(".__init__"))).values():
             if isinstance(kind, type) and kind.__module__ == name and not issubclass(kind, BaseException):

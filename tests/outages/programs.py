@@ -131,8 +131,9 @@ def rq_job(target: Target, dependent: bool = False, **options: object) -> Iterat
         yield send
 
 
-def rq_workers(target: Target, queues: tuple[str, ...] = ("default",)) -> list[list[str]]:
+def rq_workers(target: Target, queues: tuple[str, ...] = ("default",), kind: str = "") -> list[list[str]]:
     flags = ["--connection-class", "balsadb.redis.Redis"] if target.is_direct else []
+    flags += ["--worker-class", kind] if kind else []
     return [["rq.cli", "worker", "--url", target.url, *flags, queue] for queue in queues]
 
 

@@ -72,6 +72,7 @@ PROXY_CELERY = Route(6, True, celery_workers)
 PROXY_RQ = Route(7, True, rq_workers)
 PROXY_BUSY_RQ = Route(8, True, busy_rq_workers)
 PROXY_THREADS = Route(9, True, partial(celery_workers, worker_pool="threads"))
+OUR_RQ = Route(10, False, partial(busy_rq_workers, kind="balsadb.redis.rq.Worker"))
 
 Chain = partial(Row, steps=STEPS)
 Job = partial(Row, steps=STEPS[:1])
@@ -105,6 +106,7 @@ ROWS = MAIN_ROWS | {
     "celery-results": Chain("Celery with results", RESULTS, celery_results, 60),
     "celery-results-busy": Held("Celery with results, busy worker", RESULTS, celery_results, 60),
     "rq-busy": Held("RQ, busy worker", BUSY_RQ, rq_jobs, 10),
+    "rq-ours-busy": Held("`balsadb.redis.rq`, busy worker", OUR_RQ, rq_jobs, 10),
     "proxy-celery-busy": Held("proxy: Celery, busy worker", PROXY_CELERY, celery_chain, inf),
     "proxy-celery-threads": Held("proxy: Celery, busy worker, threads", PROXY_THREADS, celery_chain, inf),
     "proxy-rq-busy": Held("proxy: RQ, busy worker", PROXY_BUSY_RQ, rq_jobs, 5),

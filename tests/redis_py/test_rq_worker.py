@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import json
 import re
 import socket
@@ -40,11 +41,12 @@ def queue(url):
         yield rq.Queue(connection=client)
 
 
-@pytest.fixture
-def work(queue, cluster, monkeypatch):
+@pytest.fixture(params=["rq", "balsadb.redis.rq"])
+def work(queue, cluster, monkeypatch, request):
     """Run the jobs. After the first has begun, lose the next write that has a word in it, and its session."""
     import rq
 
+    worker = importlib.import_module(request.param).SimpleWorker
     words = []
 
     def losing(write, sock, data):
@@ -57,7 +59,7 @@ def work(queue, cluster, monkeypatch):
 
     def run(word):
         words.append(word)
-        rq.SimpleWorker([queue], connection=queue.connection).work(burst=True)
+        worker([queue], connection=queue.connection).work(burst=True)
         assert not words
 
     for name in "send", "sendall":
