@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import os
-import subprocess
 import sys
 from pathlib import Path
 
 from experiment import COMPILED, PLAIN, RELEASE, Experiment
-from harness import BenchError, say
+from harness import say
 from lan import Lan
 from report import REDIS
 from systems import Redis
 from tables import Runs, figures, markdown, ratios, roughly, table
+from turns import Program
 
-SITE = Path(__file__).with_name("django_site.py")
+SITE = str(Path(__file__).with_name("django_site.py"))
 STOCK = "Django's Redis backend"
 ROWS = {
     STOCK: "stock",
@@ -28,25 +28,10 @@ GET = "a `GET` of `balsadb.redis`"
 ROUND_TRIP_MS = 0.4
 
 
-class Site:
-    """A running `django_site.py`."""
-
-    def __init__(self, experiment: Experiment, python: str, setup: str, url: str) -> None:
-        pipe = subprocess.PIPE
-        self._process = subprocess.Popen([python, SITE, setup, url], stdin=pipe, stdout=pipe, text=True)
-        experiment.stack.callback(self._process.communicate)
-        experiment.stack.callback(self._process.kill)
-        self.turn(experiment.seconds)
-
-    def turn(self, seconds: float) -> tuple[float, float]:
-        """Return the pages a second, and the program's CPU seconds for one."""
-        assert self._process.stdout is not None
-        print(seconds, file=self._process.stdin, flush=True)
-        line = self._process.stdout.readline()
-        if not line:
-            raise BenchError("the Django program has ended")
-        rate, cpu = map(float, line.split())
-        return rate, cpu
+def _site(experiment: Experiment, python: str, setup: str, url: str) -> Program:
+    site = Program(experiment.stack, python, SITE, setup, url)
+    site.turn(experiment.seconds)
+    return site
 
 
 def _measure(experiment: Experiment, table: str, setups: dict[str, str], lan: Lan | None) -> None:
@@ -55,17 +40,17 @@ def _measure(experiment: Experiment, table: str, setups: dict[str, str], lan: La
         servers = ",".join(experiment.cluster(build, lan=lan).cluster.servers)
         for database, (row, setup) in enumerate(setups.items(), 1):
             if build != RELEASE or row in (STOCK, GET):
-                sites[row, build] = Site(experiment, python, setup, f"balsadb://{servers}/{database}")
+                sites[row, build] = _site(experiment, python, setup, f"balsadb://{servers}/{database}")
     url = f"redis://{experiment.start(Redis(experiment.directory / REDIS, lan)).address}"
-    sites[STOCK, REDIS] = Site(experiment, sys.executable, "redis", url)
+    sites[STOCK, REDIS] = _site(experiment, sys.executable, "redis", url)
     if GET in setups:
-        sites[GET, REDIS] = Site(experiment, sys.executable, "get", url)
+        sites[GET, REDIS] = _site(experiment, sys.executable, "get", url)
     for (row, column), site in experiment.turns(sites.items()):
-        rate, cpu = site.turn(experiment.seconds)
+        turn = site.turn(experiment.seconds)
         if row != GET:
-            experiment.note(table, row, column, rate)
+            experiment.note(table, row, column, 1 / turn.seconds)
         if lan is None:
-            experiment.note("django-cpu", row, column, 1e6 * cpu)
+            experiment.note("django-cpu", row, column, 1e6 * turn.cpu_seconds)
 
 
 def measure_pages(experiment: Experiment) -> None:

@@ -2,16 +2,12 @@
 
     python django_site.py SETUP URL
 
-A page reads a session, makes 20 `get` calls one after the other, and one `set`. For each line of its
-input, the program serves pages for that many seconds, and prints its pages a second and its CPU seconds for
-a page.
+A page reads a session, makes 20 `get` calls one after the other, and one `set`.
 """
 
 from __future__ import annotations
 
 import sys
-import time
-from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -23,6 +19,7 @@ from django.core.cache import cache
 from django.core.signals import request_finished, request_started
 
 import balsadb.redis
+from turns import Work, serve
 
 KEYS = [f"fragment:{number}" for number in range(20)]
 VALUE = "x" * 256
@@ -39,8 +36,6 @@ SETUPS: dict[str, dict[str, Any]] = {
     "changing": LOCAL,
 }
 
-Step = Callable[[], object]
-
 
 def _connect(url: str) -> redis.Redis:
     return (balsadb.redis.Redis if url.startswith("balsadb") else redis.Redis).from_url(url)
@@ -55,12 +50,11 @@ def _page(session: str) -> None:
     request_finished.send(None)
 
 
-def _site(setup: str, url: str) -> tuple[Step, Step]:
-    """Return what happens before each page, which is not measured, and the page."""
+def _site(setup: str, url: str) -> Work:
     if setup == "get":
         client = _connect(url)
         client.set("key", VALUE)
-        return lambda: None, partial(client.get, "key")
+        return Work(partial(client.get, "key"))
     settings.configure(SECRET_KEY="benchmark", CACHES={"default": {**SETUPS[setup], "LOCATION": [url]}})
     django.setup()
     cache.set_many(dict.fromkeys(KEYS, VALUE), 3600)
@@ -69,29 +63,12 @@ def _site(setup: str, url: str) -> tuple[Step, Step]:
     session.create()
     page = partial(_page, session.session_key)
     if setup != "changing":
-        return lambda: None, page
+        return Work(page)
     other = _connect(url)
     stored: dict[str, Any] = {key: other.get(key) for key in map(cache.make_key, CHANGED)}
-    return partial(other.mset, stored), page
-
-
-def main(setup: str, url: str) -> None:
-    """Serve the turns that the input asks for."""
-    prepare, page = _site(setup, url)
-    for line in sys.stdin:
-        page()  # reconnects after a pause
-        count = 0
-        seconds = 0.0
-        cpu = 0.0
-        while seconds < float(line):
-            prepare()
-            began, used = time.perf_counter(), time.process_time()
-            page()
-            cpu += time.process_time() - used
-            seconds += time.perf_counter() - began
-            count += 1
-        print(count / seconds, cpu / count, flush=True)
+    return Work(page, prepare=partial(other.mset, stored))
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    work = _site(*sys.argv[1:])
+    serve(lambda: work)

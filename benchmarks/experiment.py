@@ -8,8 +8,10 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from harness import Server, answers, free_ports
+from kit.waiting import wait_until
 from lan import Lan
-from systems import Ours, System
+from systems import START_SECONDS, Ours, System
 from tables import Runs
 
 PLAIN = "plain"
@@ -56,6 +58,26 @@ class Experiment:
         """Start a cluster of the build with this name, or else of this Python's build."""
         command = [*prefix, self.builds.get(name, sys.executable), "-P", "-m", "balsadb.cli.serve"]
         return self.start(Ours(self.directory / name, nodes, settings, command, lan))
+
+    def proxy(self, servers: str, build: str = COMPILED) -> tuple[str, int]:
+        """Start a proxy of a build, and return its address and process id."""
+        address = f"127.0.0.1:{free_ports(1)[0]}"
+        command = [
+            self.builds[build],
+            "-P",
+            "-m",
+            "balsadb",
+            "proxy",
+            "--servers",
+            servers,
+            "--listen",
+            address,
+        ]
+        proxy = Server("the proxy", command, self.directory / f"{build}-proxy")
+        self.stack.callback(proxy.kill)
+        proxy.start()
+        wait_until(lambda: answers(address, "SET", "settled", "yes"), START_SECONDS, "the proxy")
+        return address, proxy.pid
 
     def turns[T](self, items: Iterable[T], share: float = 1) -> Iterator[T]:
         """Yield each item once a round, for a share of the usual rounds but at least two.

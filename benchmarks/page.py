@@ -23,6 +23,7 @@ from typing import Any
 
 import comparisons
 import django_pages
+import everyday
 import sizing
 from balsadb.version import is_compiled
 from commands import measure_commands
@@ -37,6 +38,7 @@ from timeline import draw, measure_timelines
 
 RESULTS = ROOT / "build/bench"
 PARTS: dict[str, Callable[[Experiment], None]] = {
+    "everyday": everyday.measure_everyday,
     "django": django_pages.measure_pages,
     "django-lan": django_pages.measure_pages_on_a_lan,
     "rates": comparisons.measure_rates,
@@ -58,6 +60,8 @@ def _with_ratio(corner: str, column: str, other: str) -> Callable[[Runs], str]:
 
 
 PLACES: list[tuple[Path, str, Callable[[Runs], str]]] = [
+    (README, "everyday", everyday.show_headline),
+    (PAGE, "everyday", everyday.show_calls),
     (README, "django", django_pages.show_headline),
     (PAGE, "django", partial(django_pages.show_pages, "pages/s")),
     (PAGE, "django-cpu", partial(django_pages.show_pages, "the program's CPU, µs")),

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 import time
 from collections.abc import Sequence
 from functools import partial
 
 from experiment import Experiment
 from footprint import look, resident
-from harness import BenchError, Server, answers, cpu_seconds, free_ports, resp_call
+from harness import BenchError, answers, cpu_seconds, resp_call
 from idle_clients import idle_clients
 from kit.waiting import wait_until
 from loads import KEYS, PATIENCE_SECONDS, VALUE_BYTES, fill, load_resp
@@ -29,22 +28,12 @@ KEY_BYTES = VALUE_BYTES + 80
 """What a key counts towards `maxmemory`."""
 
 
-def _start_proxy(experiment: Experiment, leader: str) -> tuple[str, int]:
-    address = f"127.0.0.1:{free_ports(1)[0]}"
-    command = [sys.executable, "-P", "-m", "balsadb", "proxy", "--servers", leader, "--listen", address]
-    proxy = Server("the proxy", command, experiment.directory / "proxy")
-    experiment.stack.callback(proxy.kill)
-    proxy.start()
-    wait_until(partial(answers, address, "SET", "settled", "yes"), START_SECONDS, "the proxy")
-    return address, proxy.pid
-
-
 def measure_capacity(experiment: Experiment) -> None:
     """Measure the CPU time of a command under full load, with and without pipelines and the proxy."""
     ours = experiment.cluster()
     leader = ours.leader_address()
     fill(leader)
-    proxy, proxy_pid = _start_proxy(experiment, leader)
+    proxy, proxy_pid = experiment.proxy(leader)
     nodes = ours.pids()
     ways = {
         "256 clients": (leader, 256, 1, nodes),
