@@ -50,7 +50,7 @@ def working(url, kind, *options):
             process.kill()
 
 
-@pytest.mark.parametrize(("kind", "most"), [("SimpleWorker", 11), ("Worker", 14)])
+@pytest.mark.parametrize(("kind", "most"), [("SimpleWorker", 10), ("Worker", 13)])
 def test_a_job_takes_few_log_entries(queue, cluster, url, kind, most):
     def entries(jobs):
         before = leader.info("raft")["raft_commit_index"]
@@ -62,7 +62,7 @@ def test_a_job_takes_few_log_entries(queue, cluster, url, kind, most):
 
     with redis.Redis.from_url(f"redis://{cluster.nodes[cluster.leader()].client_address}") as leader:
         start = entries(1)
-        assert entries(21) - start <= 20 * most
+        assert round((entries(21) - start) / 20) <= most
 
 
 @pytest.mark.parametrize("kind", ["SimpleWorker", "Worker"])

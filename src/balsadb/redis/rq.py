@@ -23,21 +23,19 @@ class _FewerWrites(rq.worker.BaseWorker):
     """The state that the record is known to have. A write in the caller's pipeline may never be sent."""
 
     def heartbeat(self, timeout: int | None = None, pipeline: Any = None) -> None:
-        now, is_usual = monotonic(), not timeout and pipeline is None
-        if is_usual and now < self._fresh_until:
-            return
-        self._fresh_until = -inf
+        if timeout:
+            self._fresh_until = -inf
         if pipeline is not None:
             super().heartbeat(timeout, pipeline)
-            return
-        with self.connection.pipeline() as together:
-            super().heartbeat(timeout, together)
-            together.execute()
-        if is_usual:
-            self._fresh_until = now + _FRESH_SECONDS
+        elif (now := monotonic()) >= self._fresh_until:
+            with self.connection.pipeline() as together:
+                super().heartbeat(timeout, together)
+                together.execute()
+            if not timeout:
+                self._fresh_until = now + _FRESH_SECONDS
 
     def set_state(self, state: str, pipeline: Any = None) -> None:
-        if state != self._stored_state:
+        if pipeline is not None or state != self._stored_state:
             self._stored_state = None
             super().set_state(state, pipeline)
             if pipeline is None:
