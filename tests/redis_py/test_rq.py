@@ -113,6 +113,15 @@ def test_another_ttl_is_always_set_and_then_replaced(worker, is_piped):
     assert client.ttl(KEY) > 100
 
 
+def test_the_ttl_that_a_work_horse_has_set_is_replaced(worker, monkeypatch):
+    client = worker.connection
+    monkeypatch.setattr("rq.Worker.execute_job", lambda *_: client.expire(KEY, 100))
+    worker.heartbeat()
+    worker.execute_job(None, None)
+    worker.heartbeat()
+    assert client.ttl(KEY) > 100
+
+
 def test_writes_that_were_not_sent_do_not_count(worker, monkeypatch):
     def fail(*_):
         raise redis.ConnectionError
