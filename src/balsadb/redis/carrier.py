@@ -81,10 +81,10 @@ class Carrier(ABC):
         """Add bytes for `flush`."""
         self.unsent = memoryview(bytes(self.unsent) + data if self.unsent else data)
 
-    def flush(self) -> None:
+    def flush(self, seconds: float = WRITE_SECONDS) -> None:
         """Write as much as the socket takes."""
         try:
-            self.unsent = self.unsent[self._endpoint._write(self.unsent, WRITE_SECONDS) :]
+            self.unsent = self.unsent[self._endpoint._write(self.unsent, seconds) :]
         except NOT_READY as error:
             pass_on_interruption(error)
         except OSError, redis.ConnectionError:

@@ -189,7 +189,8 @@ class Blocking(FailOver):
                 return sock.send(data)
             except NOT_READY as error:
                 pass_on_interruption(error)
-        sock.settimeout(seconds)
+        if sock.gettimeout() != seconds:
+            sock.settimeout(seconds)
         return sock.send(data)
 
 

@@ -20,7 +20,7 @@ def ask_followers(path: DirectPath, driver: Driver) -> None:
     """Ask the followers to confirm the read that is being sent, if they are to."""
     if path.header:
         for number in path.followers.links:
-            driver.write(number, ASK_FOR_TERM)
+            driver.write(number, ASK_FOR_TERM, WAIT_SECONDS)
 
 
 async def _await_followers(followers: Followers, driver: Driver) -> None:

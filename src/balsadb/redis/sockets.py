@@ -158,11 +158,11 @@ class Driver:
                     has_more = has_more or bool(carrier.unsent)
             self._has_unsent = has_more
 
-    def write(self, number: int, data: bytes) -> None:
+    def write(self, number: int, data: bytes, seconds: float) -> None:
         """Write a few bytes to an idle connection, past the core. If that fails, so does its next read."""
         if carrier := self._find(number):
             carrier.queue(data)
-            carrier.flush()
+            carrier.flush(seconds)
 
     async def read(self, number: int, seconds: float) -> bytes | None:
         """Return what arrives on a connection within `seconds`, past the core."""

@@ -83,6 +83,18 @@ def test_only_a_client_that_asked_is_answered_at_once(tmp_path):
     run(tmp_path, scenario)
 
 
+def test_the_term_is_told_at_once_but_only_to_a_user(tmp_path):
+    async def scenario(connect) -> None:
+        admin = await connect("ACL SETUSER u on >a-long-password")
+        peer = await connect("AUTH u a-long-password")
+        assert (await peer.ask("CLERK TERM")).endswith(b" 1 idle\r\n")
+        assert await peer.ask("clerk term") == await peer.ask("CLERK TERM")
+        await admin.ask("ACL DELUSER u")
+        assert (await peer.ask("CLERK TERM")).startswith(b"-NOAUTH")
+
+    run(tmp_path, scenario)
+
+
 def test_each_read_is_counted_once_also_if_it_is_declined(tmp_path):
     async def scenario(connect) -> None:
         peer = await connect("CLERK LEASES", "SELECT 2", "SET k v", "SETRANGE long 100000 x", "RPUSH list a")

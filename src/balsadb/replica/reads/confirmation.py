@@ -9,7 +9,7 @@ from balsadb.kv.protocol.reply import Reply, Status
 from balsadb.raft.node import Node
 from balsadb.raft.quorum import is_quorum_of
 from balsadb.raft.roles import Leader
-from balsadb.raft.types import NodeId
+from balsadb.raft.types import Configuration, NodeId
 
 ASKERS_MAX: Final = 8
 ASKERS_MS: Final = 10
@@ -36,6 +36,10 @@ class ClientConfirmation:
 
     def __init__(self, node: Node) -> None:
         self._core = node.core
+        self._leader: Leader | None = None
+        self._configuration: Configuration | None = None
+        self._header: list[bytes] = []
+        """The latest header that has sufficed, for that leader and configuration."""
         self._askers: set[int] = set()
         self._count_until_ms = 0
         self._busy_until_ms = 0
@@ -74,9 +78,14 @@ class ClientConfirmation:
         leader = core.state
         if not isinstance(leader, Leader) or core.log.commit_index < leader.first_index:
             return False
+        if leader is self._leader and core.configuration is self._configuration and header == self._header:
+            return True
         named = header[3].split(b",", len(leader.peers))
         asked = [peer.id for peer in leader.peers if b"%d" % peer.id in named]
-        return header[2] == self._term() and self._is_quorum(asked)
+        if header[2] != self._term() or not self._is_quorum(asked):
+            return False
+        self._leader, self._configuration, self._header = leader, core.configuration, header
+        return True
 
     def tell_term(self, connection: int, now_ms: int) -> Reply:
         """Answer CLERK TERM, unless this node may have forgotten a vote."""

@@ -162,19 +162,23 @@ class Dispatcher:
 
     def as_quick_read(self, argv: list[bytes]) -> list[bytes] | None:
         """Return a permitted quick read as the state machine takes it. For others, only return None."""
-        state = self._state
         handling = handling_of(argv)
         if handling is None or not handling.is_quick or not handling.least <= len(argv) <= handling.most:
             return None
-        if self.transactions.current is not None or state.subscribed or state.replies is not _ALL:
+        if len(argv) > _QUICK_ARGUMENTS_MAX or not self.may_answer_at_once(argv):
             return None
-        if len(argv) > _QUICK_ARGUMENTS_MAX or (state.tracking is not None and state.tracking.caching):
-            return None
-        if self._permits is not None and not self._permits([argv]):
-            return None
-        if state.database != self._database:
+        if self._state.database != self._database:
             self._update_tags()
         return argv if self._asker is None else self._prefix + argv
+
+    def may_answer_at_once(self, argv: list[bytes]) -> bool:
+        """Tell whether a command is permitted, and no state of the connection affects it."""
+        state = self._state
+        if self.transactions.current is not None or state.subscribed or state.replies is not _ALL:
+            return False
+        if state.tracking is not None and state.tracking.caching:
+            return False
+        return self._permits is None or self._permits([argv])
 
     def count_quick_read(self, argv: list[bytes]) -> None:
         """Count a command that was answered without a request."""

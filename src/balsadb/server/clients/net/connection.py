@@ -263,9 +263,10 @@ class ClientConnection(Client):
         """Submit newly parsed commands as one request, or else add them to the backlog of groups."""
         registry = self._registry
         incoming = self._input
-        header = unwrap(commands)
+        is_of_clerk = commands[0][0] == b"CLERK"
+        header = unwrap(commands) if is_of_clerk else None
         if (
-            (header is not None or self.state.allows_leases or registry.has_leases)
+            (is_of_clerk or self.state.allows_leases or registry.has_leases)
             and len(commands) == 1
             and self._flow.is_idle()
             and answer_at_once(registry, self, self._dispatcher, self._order, commands[0], header)
