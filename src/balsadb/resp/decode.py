@@ -14,7 +14,7 @@ from typing import Final
 
 from balsadb.errors import ProtocolError
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Status
-from balsadb.resp.header import CRLF_BYTES, HEADERS, RUN_VALUES_MIN, WINDOW_BYTES, parse_number, take_strings
+from balsadb.resp.header import COUNTS, CRLF_BYTES, HEADERS, RUN_VALUES_MIN, WINDOW_BYTES, parse_number, take_strings
 
 BULK_BYTES_MAX: Final = 512 * 1024 * 1024
 """Maximum size of one string or error in a reply; well above the largest value that can be stored."""
@@ -25,6 +25,7 @@ REPLY_VALUES_MAX: Final = 100_000_000
 DEPTH_MAX: Final = 160
 """Maximum nesting depth of aggregates; above the 100 levels that a script may return."""
 
+_ASTERISK: Final = 0x2A
 _SIMPLE: Final[dict[bytes, Reply]] = {
     b"+OK": OK,
     b"$-1": None,
@@ -151,8 +152,19 @@ class ReplyParser:
                 raise ProtocolError("a line of a reply is too long")
             return begin + len(held)
         held.clear()
-        self._take_line(line, replies)
-        return begin + cut + CRLF_BYTES
+        position = begin + cut + CRLF_BYTES
+        count = COUNTS.get(line)
+        if count is None:
+            self._take_line(line, replies)
+        elif line[0] == _ASTERISK:
+            self._begin_aggregate(b"*", count, replies)
+        elif data.startswith(b"\r\n", position + count) and self._bytes + count <= REPLY_BYTES_MAX:
+            self._bytes += count
+            self._deliver(data[position : position + count], replies)
+            return position + count + CRLF_BYTES
+        else:
+            self._begin_bulk(b"$", count)
+        return position
 
     def _take_bulk(self, data: bytes, position: int, replies: list[Reply]) -> int:
         stop = position + self._bulk_left

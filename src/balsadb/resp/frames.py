@@ -15,7 +15,7 @@ from balsadb.resp.decode import (
     REPLY_VALUES_MAX,
     ReplyParser,
 )
-from balsadb.resp.header import CRLF_BYTES, RUN_VALUES_MIN, WINDOW_BYTES, parse_number, take_strings
+from balsadb.resp.header import COUNTS, CRLF_BYTES, RUN_VALUES_MIN, WINDOW_BYTES, parse_number, take_strings
 
 _MINUS: Final = 0x2D
 _PERCENT: Final = 0x25
@@ -78,7 +78,8 @@ class ReplyFramer:
             shape = _SHAPES[kind]
             left -= 1
             if shape != _LINE:
-                count = _read_count(data[position:cut], shape)
+                line = data[position:cut]
+                count = COUNTS.get(line) or _read_count(line, shape)
                 if shape == _BULK and count >= 0:
                     cut += count + CRLF_BYTES
                 elif count > 0:

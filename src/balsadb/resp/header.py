@@ -9,6 +9,9 @@ HEADERS: Final = [b"$%d" % length for length in range(8192 + 1)]
 """The `$n` header line of each bulk string length up to 8 KiB, indexed by length. Longer strings need no
 precomputed header, because copying such a string costs far more than parsing its header."""
 
+COUNTS: Final = {b"%b%d" % (kind, count): count for kind in (b"$", b"*") for count in range(1024)}
+"""The numbers of the most common header lines."""
+
 CRLF_BYTES: Final = 2
 """Bytes of a line end."""
 
