@@ -16,7 +16,7 @@ import balsadb.redis
 import balsadb.redis.asyncio
 from balsadb import BlockingClerk, Clerk
 from balsadb.client import ClerkOptions
-from balsadb.client.core.cluster.cluster_map import SEATS
+from balsadb.client.core.cluster.follower_use import USERS_MAX
 from balsadb.errors import ClientError
 from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.sim.history import Action, Operation
@@ -163,8 +163,23 @@ def test_each_client_asks_followers_without_a_permission_and_outlasts_a_frozen_o
             call("get", "other")
 
 
+def test_the_programs_own_login_code_does_not_run_for_a_follower(secured):
+    logins = []
+
+    class Provider(redis.CredentialProvider):
+        def get_credentials(self):
+            logins.append(True)
+            return "reader", "a-long-password"
+
+    leader = secured.wait_leader()
+    servers = [secured.nodes[leader].client_address, *secured.servers]
+    with balsadb.redis.from_url(f"balsadb://{','.join(servers)}/0", credential_provider=Provider()) as r:
+        assert [r.get("k") for _ in range(100)] == [b"v"] * 100
+    assert len(logins) == 1
+
+
 def test_a_pool_needs_few_more_connections(cluster):
-    threads = 4 * SEATS
+    threads = 4 * USERS_MAX
     with balsadb.redis.from_url(f"balsadb://{','.join(cluster.servers)}/0") as r:
         connections = [r.connection_pool.make_connection() for _ in range(threads)]
 
@@ -179,7 +194,7 @@ def test_a_pool_needs_few_more_connections(cluster):
         def count():
             return sum(len(one.client_list()) - 1 for one in observers)
 
-        assert threads < count() <= threads + SEATS
+        assert threads < count() <= threads + USERS_MAX
         for connection in connections:
             connection.disconnect()
         wait_until(lambda: not count(), 30, "the connections to end")

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 import random
+import sys
 from collections import deque
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import replace
@@ -56,6 +57,9 @@ def choose_options(settings: Mapping[str, Any]) -> ClerkOptions:
     options = ClerkOptions(connect_timeout=settings["socket_connect_timeout"])
     if "path" in settings:  # a Unix socket may be all that this client is allowed to use
         options = replace(options, discover=False)
+    if settings.get("credential_provider") or settings.get("redis_connect_func"):
+        # A login at a follower would run the program's code, which may be slow or fail, in a healthy call.
+        options = replace(options, lone_reads_min=sys.maxsize)
     return outlasting(options, settings.get("socket_timeout") or 0)
 
 

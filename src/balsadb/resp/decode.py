@@ -14,7 +14,15 @@ from typing import Final
 
 from balsadb.errors import ProtocolError
 from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Status
-from balsadb.resp.header import COUNTS, CRLF_BYTES, HEADERS, RUN_VALUES_MIN, WINDOW_BYTES, parse_number, take_strings
+from balsadb.resp.header import (
+    COUNTS,
+    CRLF_BYTES,
+    HEADERS,
+    RUN_VALUES_MIN,
+    WINDOW_BYTES,
+    parse_number,
+    take_strings,
+)
 
 BULK_BYTES_MAX: Final = 512 * 1024 * 1024
 """Maximum size of one string or error in a reply; well above the largest value that can be stored."""

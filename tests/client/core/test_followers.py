@@ -5,9 +5,16 @@ from __future__ import annotations
 import pytest
 
 from balsadb.client.core.call import ClerkOptions, Close, Connect, Send
-from balsadb.client.core.cluster.cluster_map import SEATS, ClusterMap
+from balsadb.client.core.cluster.cluster_map import ClusterMap
+from balsadb.client.core.cluster.follower_use import USERS_MAX
 from balsadb.client.core.router import Router
-from balsadb.client.core.shard.followers import CONNECT_SECONDS, LATE_READS_MAX, WAIT_SECONDS
+from balsadb.client.core.shard.followers import (
+    ATTEMPTS_MAX,
+    CONNECT_SECONDS,
+    IDLE_SECONDS,
+    LATE_READS_MAX,
+    WAIT_SECONDS,
+)
 from balsadb.client.protocol.encoding import Kind, command, encode
 from balsadb.client.protocol.handshake import ASK_FOR_TAG, ASK_FOR_TERM
 from balsadb.resp.encode import encode_reply
@@ -194,12 +201,49 @@ def test_a_slow_follower_is_asked_rarely_and_then_left():
 
 def test_few_clients_of_a_process_connect_to_followers():
     cluster = ClusterMap()
-    scenes = [Scene(cluster=cluster) for _ in range(3 * SEATS)]
-    assert sum(len(scene.open) for scene in scenes) == len(scenes) + SEATS
+    scenes = [Scene(cluster=cluster) for _ in range(3 * USERS_MAX)]
+    assert sum(len(scene.open) for scene in scenes) == len(scenes) + USERS_MAX
     scenes[0].core.close()
     scenes[0].act()
     assert not scenes[0].open
     assert len(Scene(cluster=cluster).open) == 2
+
+
+def test_nor_do_more_once_those_are_idle_until_they_have_closed_their_connections():
+    cluster = ClusterMap()
+    scenes = [Scene(cluster=cluster) for _ in range(USERS_MAX)]
+    late = Scene(cluster=cluster)
+    late.wait(2 * IDLE_SECONDS)
+    assert late.reads_plainly()
+    assert list(late.open) == ["a"]
+    scenes[0].wait(scenes[0].core.wake_at() - scenes[0].now)
+    assert late.reads_plainly()
+    assert (list(scenes[0].open), list(late.open)) == (["a"], ["a", "b"])
+
+
+def test_a_new_client_learns_of_a_failure_from_the_others():
+    cluster = ClusterMap()
+    first = Scene(cluster=cluster)
+    first.read()
+    first.reply("b", b"-ERR no\r\n")
+    second = Scene(cluster=cluster)
+    assert list(second.open) == ["a"]
+    second.wait(2)
+    for _ in range(3):
+        assert second.reads_plainly()
+    assert list(second.open) == ["a", "c"]
+
+
+def test_followers_that_never_answer_are_tried_only_a_few_times():
+    scene = Scene()
+    attempts = 0
+    for _ in range(100):
+        for host in scene.open.keys() - {"a"}:
+            scene.reply(host, b"-WRONGPASS\r\n")
+        scene.wait(10)
+        assert scene.reads_plainly()
+        attempts += len(scene.open) - 1
+    assert attempts == ATTEMPTS_MAX
 
 
 def test_followers_are_left_before_a_new_leader_is_sought():

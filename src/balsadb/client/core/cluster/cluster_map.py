@@ -15,6 +15,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from balsadb.client.core.call import Address
+from balsadb.client.core.cluster.follower_use import FollowerUse
 from balsadb.client.core.cluster.hello import Hello, Origin, ShardRow
 from balsadb.client.core.cluster.lineage import Sightings
 from balsadb.client.core.cluster.unanswered import Unanswered
@@ -27,17 +28,8 @@ AVOID_SECONDS: Final = 10.0
 """How long a silent server is tried last, unless a handshake with it succeeds."""
 DOWN_SECONDS: Final = 15.0
 """How long a circuit breaker stays open, unless a probe closes it or keeps it open."""
-SEATS: Final = 4
 SHARDS_MAX: Final = 1_024
 _DIGITS_MAX: Final = 19
-
-
-class Seat:
-    """The right of one client in a process to keep connections to a shard's followers."""
-
-    def __init__(self) -> None:
-        self.owner: object = None
-        self.used_at = -inf
 
 
 class Shard:
@@ -60,7 +52,7 @@ class Shard:
         self.sightings = Sightings()
         self.locked: frozenset[Address] | None = None
         """The members that demand a login, of a cluster that is known to need none; else None."""
-        self.seats = [Seat() for _ in range(SEATS)]
+        self.follower_use = FollowerUse()
         self.down_until = -inf
         """Until this time, the calls of clients with a circuit breaker fail at once."""
 

@@ -343,7 +343,7 @@ class ShardClient:
         queue = self.queue
         connections = self.connections
         when = inf if self.keeper.session is None else self.keeper.renew_at()
-        when = min(when, self.followers.wait_until)
+        when = min(when, self.followers.due_at)
         is_unconnected = connections.current is None and connections.draining is None
         if is_unconnected and (queue.ready or queue.held or connections.listens):
             when = min(when, self.cursor.paused_until)
@@ -363,8 +363,8 @@ class ShardClient:
         """Time out connections and calls, and keep the session alive."""
         now = self._context.now
         connections = self.connections
-        if now >= self.followers.wait_until:
-            self.followers.fail(now)
+        if now >= self.followers.due_at:
+            self.followers.tick(now)
         if self._context.paused_at is None:
             for connection in connections.all:
                 if self.queue.blocked and now >= connection.interrupt_at():

@@ -68,7 +68,12 @@ class DirectPath:
                 return b""
         quorums = self._connection.hello.quorums
         self.header = b""
-        if quorums and session is None and len(commands) == 1 and self.followers.suits(commands[0], now):
+        if (
+            quorums
+            and session is None
+            and len(commands) == 1
+            and self.followers.suits(commands[0], self._connection, now)
+        ):
             self.header = self.followers.ask(quorums, now)
             if not self.header:
                 return b""

@@ -11,7 +11,6 @@ from math import inf
 from typing import Any, Final
 
 from balsadb.client.core.call import Call, Close, Connect, Send
-from balsadb.client.core.cluster.cluster_map import Seat
 from balsadb.client.core.cluster.cursor import Cursor
 from balsadb.client.core.cluster.hello import Quorum
 from balsadb.client.core.connection.connection import Connection
@@ -31,10 +30,11 @@ LATE_FACTOR: Final = 20
 LATE_READS_MAX: Final = 5
 """Followers are late if they answer more than `LATE_SECONDS` and a round trip after the leader. They are then
 not asked for `LATE_FACTOR` times as long, and are left after this many such reads in a row."""
-DOUBLINGS_MAX: Final = 6
-"""After a failure no follower is asked for `backoff_max`, which doubles with each failure in a row."""
-SEAT_SECONDS: Final = 60.0
-"""Another client may take a seat that was not used for this long."""
+ATTEMPTS_MAX: Final = 3
+"""After this many connections without an answer, a client waits for its next login at a leader. The followers
+may be out of its reach, or its password may have been changed."""
+IDLE_SECONDS: Final = 60.0
+"""Connections that were not used for this long are closed, so that another client may have some."""
 READ_BYTES_MAX: Final = 16 * 1024
 
 _READ: Final = Kind.READ
@@ -58,15 +58,14 @@ class Followers:
         """By the number of the connection."""
         self.awaited: set[int] = set()
         """The connections that are being opened, or owe an answer."""
-        self.wait_until = inf
-        """When a read that has the leader's reply is sent again."""
+        self.due_at = inf
+        """When `tick` is due."""
         self._context = context
         self._cursor = cursor
         self._queue = queue
         self._logins: list[bytes] = []
         self._leader: Connection | None = None
         self._quorum: Quorum | None = None
-        self._failed: Quorum | None = None
         self._header = b""
         self._is_asked = False
         self._asked_at = 0.0
@@ -74,12 +73,11 @@ class Followers:
         self._held: Call | None = None
         self._reply: Any = None
         self._overdue_at = inf
-        self._rest_until = -inf
         self._lone_reads = 0
         self._late_reads = 0
-        self._failures = 0
-        self._seat = Seat()
-        self._name = object()
+        self._token: object = None
+        self._attempts = 0  # at connecting, since followers have last answered
+        self._attempted_on = 0  # the number of the leader's connection at that time
 
     def set_logins(self, logins: list[bytes]) -> None:
         """Follow the user of the client."""
@@ -105,7 +103,7 @@ class Followers:
             call.first_sent
             or call.then is not None
             or call.holder is not None
-            or not self.suits(call.command, now)
+            or not self.suits(call.command, connection, now)
         ):
             return False
         call.header = self.ask(quorums, now)
@@ -130,29 +128,26 @@ class Followers:
                     return True
         return False
 
-    def suits(self, command: Command, now: float) -> bool:
+    def suits(self, command: Command, connection: Connection, now: float) -> bool:
         """Tell whether followers should confirm a command that is alone on an idle connection."""
         options = self._context.options
-        if now < self._rest_until or command.kind is not _READ or options.read_leases:
+        use = self._cursor.shard.follower_use
+        if now < use.paused_until or command.kind is not _READ or options.read_leases:
             return False
         if command.led or command.seconds or command.pin is not None or command.size > READ_BYTES_MAX:
             return False
         if not (options.discover and command.touches_data) or command.moves_cursor:
             return False
+        if connection.number != self._attempted_on:
+            self._attempted_on = connection.number
+            self._attempts = 0
+        if self._attempts >= ATTEMPTS_MAX and not self.links:
+            return False
         self._lone_reads += 1
-        return self._lone_reads >= options.lone_reads_min and self._take_seat(now)
-
-    def _take_seat(self, now: float) -> bool:
-        if self._seat.owner is not self._name:
-            free = [seat for seat in self._cursor.shard.seats if now >= seat.used_at + SEAT_SECONDS]
-            if not free:
-                self.close()
-                self._rest_until = now + self._context.options.backoff_max
-                return False
-            self._seat = free[0]
-            self._seat.owner = self._name
-        self._seat.used_at = now
-        return True
+        if self._token is None and self._lone_reads >= options.lone_reads_min:
+            self._token = use.admit()
+        self.due_at = inf if self._token is None else now + IDLE_SECONDS
+        return self._token is not None
 
     def ask(self, quorums: Sequence[Quorum], now: float) -> bytes:
         """Return the read's header, and await the answers to `ASK_FOR_TERM`; none if no link is ready."""
@@ -177,13 +172,16 @@ class Followers:
                 self.fail(context.now)
             return
         self._close_links()
+        self._attempts += 1
         usable = [
             one for one in quorums if not context.is_single or all(map(self._cursor.knows, one.addresses))
         ]
         if not usable:
             self.fail(context.now)
             return
-        quorum = usable[(usable.index(self._failed) + 1) % len(usable) if self._failed in usable else 0]
+        ids = [one.ids for one in usable]
+        failed = self._cursor.shard.follower_use.failed
+        quorum = usable[(ids.index(failed) + 1) % len(ids) if failed in ids else 0]
         self._quorum = quorum
         self._header = b"".join([bulk(word) for word in [b"CLERK", b"READ", quorum.term, quorum.ids]])
         for node, address in zip(quorum.ids.split(b","), quorum.addresses, strict=True):
@@ -213,7 +211,7 @@ class Followers:
         self._queue.requeue([call])
         if self._is_asked:
             self.replied(self._context.now)
-            self._held, self._reply, self.wait_until = call, reply, self._context.now + WAIT_SECONDS
+            self._held, self._reply, self.due_at = call, reply, self._context.now + WAIT_SECONDS
 
     def received(self, number: int, data: bytes, now: float) -> None:
         """Take bytes from a follower."""
@@ -230,8 +228,10 @@ class Followers:
             self.fail(now)
             return
         if replies[-1] == link.busy:
-            self._rest_until = now + self._context.options.backoff_max
+            self._cursor.shard.follower_use.pause(now + self._context.options.backoff_max)
         self.awaited.discard(number)
+        if not self.awaited:
+            self._attempts = 0
         if self.has_confirmed:
             self._confirmed(now)
 
@@ -240,25 +240,33 @@ class Followers:
         if call is not None and not call.done and call in self._queue.ready:
             self._queue.ready.remove(call)
             self._queue.finish(call, self._reply)
-        self._held, self._reply, self.wait_until = None, None, inf
+        self._held, self._reply, self.due_at = None, None, now + IDLE_SECONDS
+        use = self._cursor.shard.follower_use
         late = now - self._replied_at
         if late <= LATE_SECONDS or late <= self._replied_at - self._asked_at:
             self._late_reads = 0
-            self._failures = 0
+            use.failures = 0
             return
-        self._rest_until = max(self._rest_until, now + LATE_FACTOR * late)
+        use.pause(now + LATE_FACTOR * late)
         self._late_reads += 1
 
     # ------------------------------------------------------------------ ending
 
+    def tick(self, now: float) -> None:
+        """Stop waiting for the followers, or close idle connections."""
+        if self._held is not None:
+            self.fail(now)
+        else:
+            self._lone_reads = 0
+            self.close()
+
     def fail(self, now: float) -> None:
         """Leave these followers, and let the leader confirm reads for a while. Then ask for a new offer."""
         options = self._context.options
-        self._rest_until = now + options.backoff_max * 2 ** min(self._failures, DOUBLINGS_MAX)
-        self._failures += 1
-        self._failed = self._quorum
         shard = self._cursor.shard
-        shard.asked_at = min(shard.asked_at, self._rest_until - options.leader_interval)
+        use = shard.follower_use
+        use.fail(b"" if self._quorum is None else self._quorum.ids, now, options.backoff_max)
+        shard.asked_at = min(shard.asked_at, use.paused_until - options.leader_interval)
         self.close()
 
     def gone(self, number: int) -> None:
@@ -267,12 +275,11 @@ class Followers:
         self.fail(self._context.now)
 
     def close(self) -> None:
-        """Close the connections, and give up the seat."""
+        """Close the connections, so that another client may have some."""
         self._close_links()
         self._leader = None
-        if self._seat.owner is self._name:
-            self._seat.owner = None
-            self._seat.used_at = -inf
+        self._token = None
+        self.due_at = inf
 
     def _close_links(self) -> None:
         self._context.actions.extend([Close(number) for number in self.links])
@@ -280,6 +287,6 @@ class Followers:
         self.awaited = set()
         self._quorum = None
         self._is_asked = False
-        self._held, self._reply, self.wait_until = None, None, inf
+        self._held, self._reply = None, None
         self._overdue_at = inf
         self._late_reads = 0
