@@ -316,3 +316,39 @@ def test_keys_are_prefetched_from_the_database_that_is_scanned(timed):
     assert key_scans.place([*asked, b"SCAN", b"0"], space) == (prefix, key_scans.SCAN_KEYS_MAX)
     assert key_scans.place([*asked, b"KEYS", b"a*"], space) == (prefix + b"a", key_scans.PREFETCHED_KEYS)
     assert key_scans.place([b"KEYS", b"a*"], space) == (b"a", key_scans.PREFETCHED_KEYS)
+
+
+def calls_of(timed: Timed, head: str, options: str) -> list[list[bytes]]:
+    """Scan from 0 to 0, and return what each call has found."""
+    cursor, calls = b"0", []
+    while not calls or cursor != b"0":
+        cursor, found = timed.read(f"{head} {cursor.decode()} {options}")
+        calls.append(found)
+    return calls
+
+
+@pytest.mark.parametrize("head", ["SCAN", "SSCAN set", "HSCAN hash", "ZSCAN zset"])
+def test_a_filtering_scan_visits_many_keys_but_returns_no_more_than_its_count(timed, head):
+    keys = fill(timed, 5_000)
+    timed.batch(
+        [b"SADD", b"set", *keys],
+        [b"HSET", b"hash", *[word for key in keys for word in (key, b"v")]],
+        [b"ZADD", b"zset", *[word for key in keys for word in (b"1", key)]],
+    )
+    bare = {"H": " NOVALUES", "Z": " NOSCORES"}.get(head[0], "")
+    rare = calls_of(timed, head, f"MATCH *777{bare}")
+    assert [key for call in rare for key in call] == keys[777::1000]
+    assert 5 <= len(rare) <= 15
+    common = calls_of(timed, head, f"MATCH *:0?5?? COUNT 7{bare}")
+    assert [key for call in common for key in call] == [key for key in keys if key[6:7] == b"5"]
+    assert max(map(len, common)) == 7
+
+
+def test_a_scan_by_type_visits_many_keys_but_reads_no_more_than_its_count_from_disk(timed):
+    fill(timed, 2_000)
+    timed.batch([b"SADD", b"set", b"m"])
+    assert calls_of(timed, "SCAN", "TYPE set") == [[], [], [], [b"set"]]
+    timed.restart()
+    before = timed.machine.store.base_reads
+    assert timed.read("SCAN 0 TYPE set")[1] == []
+    assert timed.machine.store.base_reads - before <= 11

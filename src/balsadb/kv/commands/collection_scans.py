@@ -26,6 +26,9 @@ from balsadb.kv.types.long_lists import release
 COUNT: Final = 10
 COUNT_MAX: Final = 1_024
 """The most items that one HSCAN, SSCAN or ZSCAN call visits, even with a higher COUNT."""
+FILTERED_PAGES: Final = 16
+"""To find matches, a call with a lower COUNT visits about as many items as this many pages hold."""
+GROWTH: Final = 8
 MATCHED_BYTES: Final = 128
 """Matching this many bytes against the MATCH pattern counts as much work as reading one item."""
 _CURSOR_DIGITS_MAX: Final = 20
@@ -77,6 +80,19 @@ class ScanOptions:
         self.glob = Glob(pattern)
 
 
+def batch_sizes(count: int, most: int) -> list[int]:
+    """Return how many items a scan visits while it lacks matches: `count`, and then up to `most` in all.
+
+    A round trip costs as much as a hundred items. The batches grow, so that few are read in vain.
+    """
+    sizes = [count]
+    left = most - count
+    while left > 0:
+        sizes.append(min(left, GROWTH * sizes[-1]))
+        left -= sizes[-1]
+    return sizes
+
+
 def scan_tree(
     space: Keyspace, collection: Collection | None, cursor: int, options: ScanOptions
 ) -> tuple[bytes, list[tuple[bytes, Any]]]:
@@ -84,19 +100,29 @@ def scan_tree(
     if collection is None:
         return b"0", []
     tree = Tree(space, collection)
-    start, count = 0, len(tree)
+    end, count = 0, len(tree)
     if space.in_transaction:
         # A script or transaction must get the same reply on all replicas, but cursors are local to a node. So
         # return the whole collection at once (rule S4).
         space.check_items(count, b"a scan in a script or transaction", b"it outside of them")
         return b"0", _matching(space, tree.item_range(), options.glob)
+    most = count
     if collection.pages:
-        start = tree.rank(space.state.cursors.resume(cursor)) if cursor else 0
+        end = tree.rank(space.state.cursors.resume(cursor)) if cursor else 0
         count = min(options.count, COUNT_MAX)
-    items = tree.item_range(start, count, partly=True)
-    end = start + len(items)
+        most = min(FILTERED_PAGES * len(tree) // collection.pages, COUNT_MAX)
+    found: list[tuple[bytes, Any]] = []
+    for size in batch_sizes(count, most):
+        items = tree.item_range(end, size, partly=True)
+        end += len(items)
+        found = _matching(space, items, options.glob)
+        if found or end >= len(tree):
+            break
+    if len(found) > count:
+        end = tree.rank(found[count][0])
+        del found[count:]
     then = b"%d" % space.state.cursors.cursor(tree.at(end)[0], 0, cursor) if end < len(tree) else b"0"
-    return then, _matching(space, items, options.glob)
+    return then, found
 
 
 def _matching(space: Keyspace, items: list[tuple[bytes, Any]], glob: Glob) -> list[tuple[bytes, Any]]:

@@ -12,7 +12,13 @@ from typing import Any, Final
 
 import msgspec
 
-from balsadb.kv.commands.collection_scans import MATCHED_BYTES, ScanOptions, parse_cursor, take_cursor
+from balsadb.kv.commands.collection_scans import (
+    MATCHED_BYTES,
+    ScanOptions,
+    batch_sizes,
+    parse_cursor,
+    take_cursor,
+)
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import type_of
 from balsadb.kv.protocol.batch import RUN_AS
@@ -81,22 +87,36 @@ def scan_here(space: Keyspace, argv: list[bytes]) -> Reply:
 
 
 def _scan(space: Keyspace, cursor: int, options: ScanOptions, last_cursor: int) -> Reply:
-    count, glob, kind = min(options.count, SCAN_KEYS_MAX), options.glob, options.type_name
-    start = max(space.state.cursors.resume(cursor), glob.prefix)  # no other keys can match
-    keys, then, _ = slice_keys(space, start, count, glob.prefix)
-    found: list[Reply] = []
-    left = SCAN_BYTES_MAX
-    for key in keys:
-        if left <= 0:
-            then = key
-            break
-        left -= len(key) + 1
-        if glob.matches(key) and (kind is None or _has_type(space, key, kind)):
-            found.append(key)
+    start = max(space.state.cursors.resume(cursor), options.glob.prefix)  # no other keys can match
+    found, then = _next_matches(space, start, options)
     slots = space.state.shards.slots[space.database]
     first_slot = 0 if slots is None else slots.first
     following = last_cursor if then is None else space.state.cursors.cursor(then, first_slot, cursor)
     return [b"%d" % following, found]
+
+
+def _next_matches(space: Keyspace, start: bytes, options: ScanOptions) -> tuple[list[Reply], bytes | None]:
+    """Return up to COUNT matching keys, and the key to resume at. A type read from disk counts as one."""
+    glob, kind = options.glob, options.type_name
+    wanted, left = min(options.count, SCAN_KEYS_MAX), SCAN_BYTES_MAX
+    found: list[Reply] = []
+    then: bytes | None = start
+    for size in batch_sizes(wanted, wanted if glob.is_prefix and kind is None else SCAN_KEYS_MAX):
+        if then is None or not wanted:
+            break
+        keys, then, _ = slice_keys(space, then, size, glob.prefix)
+        for key in keys:
+            if left <= 0 or not wanted:
+                return found, key
+            left -= len(key) + 1
+            if glob.matches(key):
+                is_cold = kind is not None and not space.store.has_header(space.name(key))
+                if kind is None or _has_type(space, key, kind):
+                    found.append(key)
+                    wanted -= 1
+                elif is_cold:
+                    wanted -= 1
+    return found, then
 
 
 def _has_type(space: Keyspace, key: bytes, kind: bytes) -> bool:
