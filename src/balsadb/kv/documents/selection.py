@@ -122,7 +122,9 @@ class Selection:
         elif isinstance(selector, Wildcard):
             found += self._children(node)
         elif isinstance(selector, Condition):
-            found += (child for child in self._children(node) if self._holds(selector, child))
+            for child in self._children(node):
+                if self._holds(selector, child):
+                    found.append(child)
         elif type(value) is not list:
             return
         elif isinstance(selector, slice):
@@ -134,7 +136,11 @@ class Selection:
         self.step()
         operator, operands = condition
         if operator in ("||", "&&"):
-            return (any if operator == "||" else all)(self._holds(one, node) for one in operands)
+            decisive = operator == "||"
+            for one in operands:  # those after a decisive one must take no steps (rule S4)
+                if self._holds(one, node) == decisive:
+                    return decisive
+            return not decisive
         if operator == "!":
             return not self._holds(operands[0], node)
         if operator == "exists":
@@ -179,5 +185,7 @@ class Selection:
 
 def _side_by_side(one: Any, other: Any) -> Iterator[tuple[Any, Any]]:
     if type(one) is list:
-        return zip(one, other, strict=True)
-    return ((value, other.get(name, _NOTHING)) for name, value in one.items())
+        yield from zip(one, other, strict=True)
+    else:
+        for name, value in one.items():
+            yield value, other.get(name, _NOTHING)

@@ -326,9 +326,8 @@ class Index:
 
     def block_digests(self, field: int) -> Iterator[tuple[int, bytes]]:
         """Yield the number and the digest of each block that was begun at feature level 6 or later."""
-        return (
-            (block, digest.to_bytes(16, "little")) for block, digest in self.blocks(layout.DIGESTS + field)
-        )
+        for block, digest in self.blocks(layout.DIGESTS + field):
+            yield block, digest.to_bytes(16, "little")
 
     @property
     def vector_version(self) -> tuple[int, int]:

@@ -172,14 +172,25 @@ def backfill(space: Keyspace, definition: Definition, step: Step) -> None:
     index.advance(None)
 
 
+def _unfinished(space: Keyspace) -> Iterator[Definition]:
+    for definition in definitions(space):
+        if Index(space, definition).unindexed is not None:
+            yield definition
+
+
+def _unsettled(space: Keyspace) -> Iterator[Index]:
+    for definition in definitions(space):
+        if not (index := Index(space, definition)).is_settled:
+            yield index
+
+
 def backfill_next(space: Keyspace, step: Step) -> None:
     """Go on with the first index that is unfinished."""
     selected = space.database
     for database in range(DATABASES):
         if space.databases.count_of(database, UNFINISHED_INDEX):
             space.select(database)
-            unfinished = next(one for one in definitions(space) if Index(space, one).unindexed is not None)
-            backfill(space, unfinished, step)
+            backfill(space, next(_unfinished(space)), step)
             break
     space.select(selected)
 
@@ -192,8 +203,7 @@ def maintain_next(space: Keyspace, step: Step) -> None:
             database, SETTLED_INDEX
         ):
             space.select(database)
-            indexes = (Index(space, one) for one in definitions(space))
-            index = next(one for one in indexes if not one.is_settled)
+            index = next(_unsettled(space))
             while not (step.is_over or index.is_settled):
                 step.work += _maintain(space, index, space.limits.step_work)
             break
