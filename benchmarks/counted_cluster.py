@@ -1,11 +1,11 @@
 """Two nodes and their clients in one process, under a virtual clock, so that the work of a load repeats.
 
-    python benchmarks/counted_cluster.py LOAD...
+    python benchmarks/counted_cluster.py [--restarted] LOAD...
 
 `instructions.py` runs this under callgrind, also with earlier releases, so it uses only what all of them
 have. Sockets, the event loop and the WAL's thread are real. Time passes only between rounds of commands, so a
 slow machine adds no ticks and no heartbeats. With a third node, the work would depend on which follower the
-leader happens to find faster.
+leader happens to find faster. With `--restarted`, the nodes have started from a checkpoint.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from msgspec import structs
 
 MARK = "getloadavg"
 """A function of the C library that is called before and after each load, and at no other time."""
+RESTARTED = "--restarted"
 VALUE = b"x" * 256
 WARM_ROUNDS = 10
 SETTLE_SECONDS = 0.15
@@ -39,15 +40,16 @@ SCRIPT = (
     b"if redis.call('get', KEYS[1]) == ARGV[1] then return 0 end redis.call('set', KEYS[1], 'a') return 1"
 )
 LOOP = b"for i = 1, 1500 do redis.call('get', KEYS[1]) end return 1"
+RANK = b"redis.call('zincrby', KEYS[1], 1, ARGV[1]) return redis.call('zcard', KEYS[1])"
 
 
 def encode(*commands: str) -> bytes:
-    """Encode commands in RESP. `KEY`, `VALUE`, `SCRIPT` and `LOOP` are placeholders; KEY's number is open."""
+    """Encode commands in RESP. `KEY`, `VALUE` and scripts' names are placeholders; KEY's number is open."""
     out = b""
     for command in commands:
         out += b"*%d\r\n" % len(words := command.encode().split())
         for word in words:
-            text = {b"VALUE": VALUE, b"SCRIPT": SCRIPT, b"LOOP": LOOP}.get(word, word)
+            text = {b"VALUE": VALUE, b"SCRIPT": SCRIPT, b"LOOP": LOOP, b"RANK": RANK}.get(word, word)
             out += b"$8\r\nkey%05d\r\n" if word == b"KEY" else b"$%d\r\n%b\r\n" % (len(text), text)
     return out
 
@@ -92,6 +94,8 @@ JOB = encode(
 )
 JOB_DONE = OK + 5 * b"+QUEUED\r\n" + b"*5\r\n:1\r\n:1\r\n:1\r\n$8\r\nkey00000\r\n:1\r\n"
 SETS = tuple(f"SADD {key} {' '.join(map(str, range(1_000)))}" for key in "ab")
+MEMBERS = [f"key{number:05}" for number in range(1_000)]
+LARGE_SCRIPT, LARGE_COMMAND = "large sorted set: EVAL, 4 clients x 16", "large list: LMOVE, 4 clients x 16"
 LOADS = {
     "SET, 1 client": Load(SET, OK, 1, 1, 100, 500),
     "SET, 64 clients": Load(SET, OK, 64, 1, 5, 5_000),
@@ -106,6 +110,24 @@ LOADS = {
     "named user: SET, 4 clients x 16": Load(SET, OK, 4, 16, 8, 2_500, USER),
     "named user: GET, 4 clients x 16": Load(GET, FOUND, 4, 16, 8, 2_500, USER),
     "MULTI, 1 client": Load(JOB, JOB_DONE, 1, 1, 90, 1_000),
+    LARGE_COMMAND: Load(
+        encode("LMOVE ring ring LEFT RIGHT"),
+        b"$8\r\nkey00000\r\n",
+        4,
+        16,
+        4,
+        5_000,
+        data=(f"RPUSH ring {' '.join(MEMBERS)}",),
+    ),
+    LARGE_SCRIPT: Load(
+        encode("EVAL RANK 1 ranks KEY"),
+        b":1000\r\n",
+        4,
+        16,
+        2,
+        10_000,
+        data=(f"ZADD ranks 0 {' 0 '.join(MEMBERS)}",),
+    ),
     "EVAL, 1 client": Load(encode("EVAL SCRIPT 1 KEY b"), b":1\r\n", 1, 1, 30, 1_000),
     "read of 2 ms: SINTERCARD, 16 clients": Load(
         encode("SINTERCARD 2 a b"), b":1000\r\n", 16, 1, 1, 32_000, data=SETS
@@ -283,15 +305,11 @@ class Clients:
             self.loop.advance(load.round_us)
 
 
-@contextlib.asynccontextmanager
-async def cluster(loop: VirtualLoop, directory: str, loads: list[Load]) -> AsyncIterator[Clients]:
-    """Start two nodes, connect the clients of some loads, and write the keys."""
+async def start(loop: VirtualLoop, directory: str, addresses: list[str]) -> list[Any]:
+    """Start two nodes, and return the leader and the follower."""
     from balsadb import Node
     from balsadb.server.config import make_config
 
-    with contextlib.ExitStack() as stack:
-        held = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(4)]
-        addresses = [f"127.0.0.1:{one.getsockname()[1]}" for one in held]
     members = ",".join(f"{node}={addresses[1 + node]}" for node in (1, 2))
     nodes = []
     for node, address in enumerate(addresses[:2], 1):
@@ -302,7 +320,35 @@ async def cluster(loop: VirtualLoop, directory: str, loads: list[Load]) -> Async
         await loop.hurry(loop.create_task(nodes[-1].__aenter__()))
     # The election, the cluster's id and its feature level.
     await loop.hurry(loop.create_task(asyncio.sleep(3)))
-    leader, follower = sorted(nodes, key=lambda node: node.status().role != "leader")
+    return sorted(nodes, key=lambda node: node.status().role != "leader")
+
+
+async def stop_with_checkpoints(loop: VirtualLoop, nodes: list[Any]) -> None:
+    """Stop nodes once they have a key on disk. A node that starts without any knows that it caches all."""
+    clients = Clients(loop)
+    for node in nodes:
+        connection = await clients.connect(node.config.listen, BARE)
+        for command in "SET kept VALUE", "RAFT SNAPSHOT":
+            await loop.hurry(loop.create_task(clients.ask(connection, command)))
+        while not node.replica.store.base.metadata:
+            await loop.hurry(loop.create_task(asyncio.sleep(0.01)))
+        connection.transport.close()
+    for node in reversed(nodes):
+        await loop.hurry(loop.create_task(node.__aexit__(None, None, None)))
+
+
+@contextlib.asynccontextmanager
+async def cluster(
+    loop: VirtualLoop, directory: str, loads: list[Load], is_restarted: bool
+) -> AsyncIterator[Clients]:
+    """Start two nodes, connect the clients of some loads, and write the keys."""
+    with contextlib.ExitStack() as stack:
+        held = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(4)]
+        addresses = [f"127.0.0.1:{one.getsockname()[1]}" for one in held]
+    if is_restarted:
+        await stop_with_checkpoints(loop, await start(loop, directory, addresses))
+    leader, follower = nodes = await start(loop, directory, addresses)
+    assert not is_restarted or not any(node.replica.store.table.complete for node in nodes)
     clients = Clients(loop)
     loop.advance_when_idle(1_000, IDLE_SECONDS)
     for login in dict.fromkeys([BARE, *[load.login for load in loads]]):
@@ -317,10 +363,10 @@ async def cluster(loop: VirtualLoop, directory: str, loads: list[Load]) -> Async
     yield clients
 
 
-async def count(names: list[str], directory: str) -> None:
+async def count(names: list[str], directory: str, is_restarted: bool) -> None:
     """Run loads between calls of `MARK`, with callgrind's instrumentation on."""
     loop = cast(VirtualLoop, asyncio.get_running_loop())
-    async with cluster(loop, directory, [LOADS[name] for name in names]) as clients:
+    async with cluster(loop, directory, [LOADS[name] for name in names], is_restarted) as clients:
         for name in names:
             await clients.run(LOADS[name], WARM_ROUNDS)
         await clients.run(LOADS["SET, 64 clients"], KEYS // 64)
@@ -346,5 +392,7 @@ def make_loop() -> VirtualLoop:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory(prefix="balsadb-bench-") as data:
-        make_loop().run_until_complete(count(sys.argv[1:], data))
+        make_loop().run_until_complete(
+            count([name for name in sys.argv[1:] if name != RESTARTED], data, RESTARTED in sys.argv)
+        )
     os._exit(0)  # stopping the nodes would take time

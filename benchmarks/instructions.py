@@ -5,7 +5,8 @@
 A count covers all that one process does in user space. That is `counted_cluster.py`, with a leader, a
 follower and their clients, or `counted_client.py`, with only a client library or the proxy. Its ratio to the
 release is compared with `instructions.json`, the best ratio so far, so small losses can't add up. The exit
-status is 1 if a load is more than 5 % worse than that, or than the other build. Needs valgrind.
+status is 1 if a load is more than 5 % worse than that, or than the other build, or if restarted nodes take
+more than 1.2 times the instructions of fresh ones. Needs valgrind.
 """
 
 from __future__ import annotations
@@ -22,12 +23,13 @@ import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from importlib.metadata import distributions
 from pathlib import Path
 
 from client_loads import PROXIED, RUNS, run_calls, run_proxied
 from counted_client import CALLS
-from counted_cluster import LOADS, MARK
+from counted_cluster import LARGE_COMMAND, LARGE_SCRIPT, LOADS, MARK, RESTARTED
 from harness import BenchError, run_main
 from report import print_rows
 
@@ -35,6 +37,9 @@ HERE = Path(__file__).resolve().parent
 RECORD = HERE / "instructions.json"
 """The commit of the last release, and the best ratio to it of each load."""
 TOLERANCE = 1.05
+RESTARTED_MAX = 1.2
+ON_RESTARTED = (LARGE_COMMAND, LARGE_SCRIPT)
+"""The loads that also run on restarted nodes, where they may cost `RESTARTED_MAX` times as much."""
 CACHE = HERE.parent / "build/instructions"
 """The counts of other commits."""
 COUNTERS = (
@@ -48,9 +53,11 @@ NAMES = [*LOADS, *CALLS, *PROXIED]
 CALLGRIND = ["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", f"--dump-before={MARK}"]
 
 
-def run_cluster(names: Sequence[str], python: Sequence[str], environment: Mapping[str, str]) -> list[int]:
+def run_cluster(
+    names: Sequence[str], python: Sequence[str], environment: Mapping[str, str], flags: Sequence[str] = ()
+) -> list[int]:
     """Run loads of `LOADS`, and return the number of commands in each."""
-    line = [*python, "-P", str(HERE / "counted_cluster.py"), *names]
+    line = [*python, "-P", str(HERE / "counted_cluster.py"), *flags, *names]
     ended = subprocess.run(line, env=environment, capture_output=True, text=True, check=False)
     if ended.returncode:
         raise BenchError(f"the counted cluster failed:\n{ended.stderr[-3000:]}")
@@ -63,6 +70,7 @@ PROCESSES = (
     (PROXIED, run_proxied, RUNS, "import balsadb.cli.main, balsadb.proxy.server"),
 )
 """For each counted process: its loads, what runs them, how often, and what it imports."""
+RESTARTED_PROCESSES = ((LOADS, partial(run_cluster, flags=[RESTARTED]), 1, "from balsadb import Node"),)
 
 
 def read_total(directory: str, run: int) -> int:
@@ -72,13 +80,13 @@ def read_total(directory: str, run: int) -> int:
 
 
 def count(
-    names: Sequence[str], python: str = sys.executable, sources: Path | None = None
+    names: Sequence[str], python: str = sys.executable, sources: Path | None = None, restarted: bool = False
 ) -> dict[str, float]:
     """Return the instructions for a command of each load, with the package of `python` or `sources`."""
     environment = os.environ | {"PYTHONHASHSEED": "0"} | ({"PYTHONPATH": str(sources)} if sources else {})
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     counts = {}
-    for loads, run, runs, imports in PROCESSES:
+    for loads, run, runs, imports in RESTARTED_PROCESSES if restarted else PROCESSES:
         if not (chosen := [name for name in names if name in loads]):
             continue
         # Compiling to bytecode would take long under valgrind.
@@ -127,6 +135,17 @@ def judge(ours: Mapping[str, float], other: Mapping[str, float], best: Mapping[s
     return all(row[-1] == "met" for row in rows)
 
 
+def judge_restarted(restarted: Mapping[str, float], fresh: Mapping[str, float]) -> bool:
+    """Print the counts of restarted nodes, and tell whether each is within `RESTARTED_MAX` of fresh ones'."""
+    rows = []
+    for name, instructions in restarted.items():
+        ratio = instructions / fresh[name]
+        figures = f"{fresh[name]:,.0f}", f"{instructions:,.0f}", f"{ratio:.3f}", f"{RESTARTED_MAX:.3f}"
+        rows.append([name, *figures, "met" if ratio <= RESTARTED_MAX else "MISSED"])
+    print_rows("with hot keys", ["fresh", "restarted", "ratio", "limit", ""], rows)
+    return all(row[-1] == "met" for row in rows)
+
+
 def main() -> int:
     """Run the benchmark."""
     record = json.loads(RECORD.read_text())
@@ -150,6 +169,8 @@ def main() -> int:
         other = counting.result()
     best = record["ratios"] if not options.python and options.against == record["release"] else {}
     is_met = judge(ours, other, best)
+    if again := [name for name in names if name in ON_RESTARTED]:
+        is_met &= judge_restarted(count(again, restarted=True), ours)
     if options.update and not options.python:
         best |= {name: min(round(ours[name] / other[name], 3), best.get(name, 1.0)) for name in names}
         RECORD.write_text(json.dumps({"release": options.against, "ratios": best}, indent=2) + "\n")

@@ -15,7 +15,7 @@ from compatibility.releases import LAST, RELEASES, sources
 from counted_client import CALLS
 from counted_cluster import LOADS
 from installed import require
-from instructions import NAMES, RECORD, count, judge
+from instructions import NAMES, ON_RESTARTED, RECORD, count, judge, judge_restarted
 
 PIPELINED_PUT = "session in database 1: SET, 16 clients x 16"
 SHORT = ["SET, 1 client", "SET, 64 clients", "GET, 1 client", "GET, 64 clients", PIPELINED_PUT]
@@ -34,6 +34,11 @@ def test_every_load_has_a_ratio_to_the_last_release():
 )
 def test_a_load_may_be_5_percent_worse_than_the_release_or_than_its_best(ours, best, is_met):
     assert judge({"a": ours}, {"a": 100}, best) is is_met
+
+
+@pytest.mark.parametrize(("restarted", "is_met"), [(119, True), (121, False)])
+def test_restarted_nodes_may_take_a_fifth_more_than_fresh_ones(restarted, is_met):
+    assert judge_restarted({"a": restarted}, {"a": 100}) is is_met
 
 
 def test_a_commit_is_counted_once_for_the_same_loads(tmp_path, monkeypatch):
@@ -63,6 +68,13 @@ def test_set_and_get_take_no_more_instructions(tmp_path):
 @pytest.mark.parametrize("loads", [LOADS, CALLS, PROXIED], ids=["nodes", "clients", "proxy"])
 def test_no_load_takes_more_instructions(loads, tmp_path):
     assert judge(*beside_the_release(list(loads), tmp_path), BEST["ratios"])
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_hot_keys_cost_restarted_nodes_little_more_than_fresh_ones():
+    require("valgrind")
+    assert judge_restarted(count(ON_RESTARTED, restarted=True), count(ON_RESTARTED))
 
 
 @pytest.mark.long

@@ -6,6 +6,7 @@ import asyncio
 import os
 
 import pytest
+from msgspec.structs import replace
 
 from balsadb.cli.service import configs, ports
 from balsadb.cli.service.addresses import Layout
@@ -88,7 +89,11 @@ def test_each_node_has_its_own_addresses_and_share():
     assert (shard.http_listen, shard.sentinel_listen) == ("0.0.0.0:9003", "0.0.0.0:26381")
     assert (shard.data_dir, shard.unix_socket) == ("/data/shards/c", "/run/socket.c")
     assert [(one.backup_dir, one.skip_entry) for one in (home, shard)] == [("/backups", 0), (None, 7)]
-    assert {(one.cache_bytes, one.vector_cache_bytes) for one in (home, shard)} == {(64 * MIB, 256 * MIB)}
+    assert {(one.fixed_cache_bytes, one.vector_cache_bytes) for one in (home, shard)} == {
+        (64 * MIB, 256 * MIB)
+    }
+    assert home.cache_bytes == 0
+    assert configs.of_home(replace(whole, cache_bytes=256 * MIB)).cache_bytes == 64 * MIB
 
 
 @pytest.mark.parametrize(

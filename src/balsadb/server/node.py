@@ -40,6 +40,7 @@ from balsadb.server.peers.rollout import turn_on_peer_tls
 from balsadb.server.peers.snapshots import SnapshotReceiver, SnapshotSender
 from balsadb.server.peers.trust import PeerTrust
 from balsadb.server.preflight import listen, reserve_descriptors
+from balsadb.server.runtime.cache_loan import CacheLoan
 from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.data import NodeData
@@ -157,7 +158,8 @@ class Node:
         stack.push_async_callback(self._close_state)
         self._driver.attach(self._checkpoints)
         self._driver.on_incidents = self.incidents.take
-        self._driver.state.has_long_records = lambda: self._checkpoints.store.has_long_records
+        pace = self.replica.store.disk = self._driver.state.pace
+        pace.has_long_records = lambda: self._checkpoints.store.has_long_records
         if owns_process.is_set():
             self._driver.ticker.on_long_work = freeze_long_work
 
@@ -249,6 +251,11 @@ class Node:
         )
         memory.start()
         stack.callback(memory.stop)
+        # In another program, the memory is the program's, and its garbage collector would visit the cache.
+        if not self.config.cache_bytes and owns_process.is_set():
+            fixed, seconds = self.config.fixed_cache_bytes, self._clock.seconds
+            loan = CacheLoan(self.replica.store, budget, fixed, lambda: memory.own_bytes, seconds)
+            self._driver.ticker.on_tick = loan.tick
         self._introspection = Introspection(
             Parts(
                 self,
@@ -265,7 +272,7 @@ class Node:
                 self._book.known,
                 self.incidents,
                 self._disk_guard,
-                self.config.cache_bytes,
+                self.config.fixed_cache_bytes,
                 self.credentials,
                 memory,
             )

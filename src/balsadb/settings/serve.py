@@ -37,6 +37,9 @@ CLIENTS_MAX = 1_000_000
 NUMBER_MAX = 2**62
 """Upper bound of log indexes and node ids, as in `raft.types`."""
 
+CACHE_BYTES_MIN = 16 * MIB
+"""Lower bound of `--cache-bytes`. With less, even a small data set would be read from disk constantly."""
+
 
 class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """All settings of `balsadb serve`; `groups.py` orders its help. Addresses are validated `HOST:PORT`."""
@@ -159,9 +162,14 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     ] = 0
     """0 for the default. If the node runs inside a program, the program's memory counts too."""
     cache_bytes: Annotated[
-        int, Setting("SIZE", "Memory for data that is also on disk.  [default: 256MiB]", parse_size)
-    ] = 256 * MIB
-    """The total of the record cache, the existence filter and RocksDB's block cache."""
+        int,
+        Setting(
+            "SIZE",
+            "Memory for data that is also on disk.  [default: a quarter of the budget, from 256MiB to 1GiB]",
+            parse_size,
+        ),
+    ] = 0
+    """The total of the record cache, the existence filter and RocksDB's block cache; 0 for the default."""
     vector_cache_bytes: Annotated[
         int,
         Setting(
@@ -354,6 +362,11 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         return self.password_file is not None or self.is_password_in_environment
 
     @property
+    def fixed_cache_bytes(self) -> int:
+        """`cache_bytes`, or the part of its default that the caches keep when memory is short."""
+        return self.cache_bytes or max(CACHE_BYTES_MIN, 256 * MIB // self.service_nodes)
+
+    @property
     def record_cache_bytes(self) -> int:
         """The record cache's share of `cache_bytes`: 1/4 of the first 256 MiB, and 3/4 of the rest.
 
@@ -373,13 +386,13 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def block_cache_bytes(self) -> int:
         """The part of `cache_bytes` for RocksDB."""
-        return self.cache_bytes - self.record_cache_bytes - self.presence_bytes
+        return self.fixed_cache_bytes - self.record_cache_bytes - self.presence_bytes
 
     @property
     def _cache(self) -> tuple[int, int]:
         """`cache_bytes` as (the first 256 MiB, the rest); the caches get different shares of the two."""
-        few = min(self.cache_bytes, 256 * MIB)
-        return few, self.cache_bytes - few
+        few = min(self.fixed_cache_bytes, 256 * MIB)
+        return few, self.fixed_cache_bytes - few
 
     @property
     def memory_settings(self) -> tuple[tuple[bytes, bytes], ...]:

@@ -39,6 +39,7 @@ from balsadb.sim.checkers.log import LogChecker
 from balsadb.sim.checkers.sleep import watch_waits
 from balsadb.sim.checkers.wakeups import check_nothing_is_left
 from balsadb.sim.checkers.witness import AppliedOrder
+from balsadb.sim.env.cache_loans import draw_loan
 from balsadb.sim.env.client_port import ClientPort
 from balsadb.sim.env.connections import Connections, Host, SnapshotPort
 from balsadb.sim.env.disk import Disk, Interrupted
@@ -129,6 +130,19 @@ def _draw_batching(plan: FaultPlan, rng: random.Random) -> ReplicaOptions:
     if plan.collecting and enough == 4:
         options = structs.replace(options, collect_reads_min=1, answer_ms_max=40)
     return options
+
+
+def _slow_down(world: Cluster, replica: Replica, loop: ProcessLoop, rng: random.Random) -> None:
+    """Make commands and reads take long, as the plan says, until the world is healthy."""
+    plan = world.plan
+    if plan.long_reads:
+        SlowReads(replica, rng, lambda: 0.0 if world.healthy else world.plan.long_reads)
+    if plan.slow_commands or plan.long_reads:
+        SlowCommands(
+            replica, loop, rng, lambda: 0.0 if world.healthy else world.plan.slow_commands, plan.slice_ends
+        )
+    else:
+        replica.machine.meter.on_interval = None
 
 
 class _Clients:
@@ -332,13 +346,9 @@ class Server:
         self._loop = self._new_loop()
         loop = self._loop.for_asyncio
         driver = self._driver = Driver(replica, self._wal, self, loop, self._make_log_disk)
-        plan = self._world.plan
-        if plan.long_reads:
-            SlowReads(replica, self._rng, self._long_chance)
-        if plan.slow_commands or plan.long_reads:
-            SlowCommands(replica, self._loop, self._rng, self._slow_chance, plan.slice_ends)
-        else:
-            replica.machine.meter.on_interval = None
+        replica.store.disk = driver.state.pace
+        driver.ticker.on_tick = draw_loan(replica.store, self._rng)
+        _slow_down(self._world, replica, self._loop, self._rng)
         # SimulatedStore has all methods of StateStore that the checkpoint writer uses.
         store = cast(StateStore, self._store)
         checkpoints = self._checkpoints = CheckpointWriter(
@@ -357,14 +367,8 @@ class Server:
         driver.on_snapshot = sender.send
         driver.clients = _Clients(self._world, self, self._look)
         driver.on_incidents = partial(self._world.logged, self)
-        watch_waits(driver, self, self._loop, plan.clock_drift)
+        watch_waits(driver, self, self._loop, self._world.plan.clock_drift)
         driver.start()
-
-    def _slow_chance(self) -> float:
-        return 0.0 if self._world.healthy else self._world.plan.slow_commands
-
-    def _long_chance(self) -> float:
-        return 0.0 if self._world.healthy else self._world.plan.long_reads
 
     def _new_loop(self) -> ProcessLoop:
         return ProcessLoop(self._world.scheduler, self._rng, self._stopped)
@@ -488,7 +492,7 @@ class Server:
         """Return the clock for measuring durations. It sometimes jumps ahead to simulate preemption."""
         if self._rng.random() < PREEMPTED:
             self._preempted_s += self._rng.random() * PREEMPTED_S_MAX
-        return self._world.scheduler.now_us / 1e6 + self._preempted_s
+        return self._world.scheduler.now_us / 1e6 + self._preempted_s + self.state.waits.seconds
 
     def receive(self, message: PeerMessage) -> None:
         """Take a message from the network."""

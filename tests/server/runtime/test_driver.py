@@ -160,6 +160,7 @@ class TimedState:
         self.key_seconds = 0.0
         self.has_long_records = False
         self.threads: list[int] = []
+        self.pace = None
 
     def get_many(self, keys):
         self.now += self.key_seconds * len(keys)
@@ -170,11 +171,13 @@ class TimedState:
 @pytest.fixture
 def reading(loop, monkeypatch):
     """A driver that has keys read, and the state that they are read from."""
-    made, state = make(loop, InvariantError("never asked")), TimedState()
-    monkeypatch.setattr(made._clock, "seconds", lambda: state.now)
+    state = TimedState()
+    monkeypatch.setattr(Clock, "seconds", lambda _: state.now)
+    made = make(loop, InvariantError("never asked"))
+    state.pace = made.state.pace
     made.replica.awaits = lambda prefetch: True
     made._turn = lambda: None
-    made.state.has_long_records = lambda: state.has_long_records
+    made.state.pace.has_long_records = lambda: state.has_long_records
 
     def read(keys: int) -> bool:
         """Have keys read, and tell whether the loop did it all by itself."""
@@ -200,6 +203,20 @@ def test_a_thread_reads_every_key_if_the_state_has_long_records(reading):
     read, state = reading
     state.has_long_records = True
     assert not read(1)
+    assert state.pace.is_slow()
+
+
+def test_the_disk_stays_slow_while_prefetches_wait_for_it(reading):
+    read, state = reading
+    assert read(1)
+    assert not state.pace.is_slow()
+    state.key_seconds = 0.005
+    for keys in [1] * 300 + [1_000]:
+        read(keys)
+        state.now += 0.01
+        assert state.pace.is_slow()
+    state.now += 1
+    assert not state.pace.is_slow()
 
 
 def test_a_thread_reads_the_rest_of_slow_keys_and_all_others_for_a_while(reading):

@@ -5,6 +5,7 @@ import contextlib
 import mmap
 import os
 import resource
+import sys
 
 import pytest
 
@@ -46,6 +47,16 @@ def test_the_nodes_of_a_service_divide_the_limit_of_their_cgroup_like_the_budget
     monkeypatch.setattr(memory, "machine_bytes", lambda: 16384 * MIB)
     with measured(setting, sharers=2) as (budget, process):
         assert (budget.limit, process.cgroup_bytes) == (limit, 2048 * MIB)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux counts the nodes")
+@pytest.mark.parametrize(("setting", "sharers", "parts"), [(0, 1, 3), (0, 3, 1), (3072 * MIB, 1, 1)])
+def test_nodes_on_one_machine_divide_a_default_budget_for_their_caches(monkeypatch, setting, sharers, parts):
+    monkeypatch.setattr(process_memory, "FIRST_BYTE", os.getpid() << 33)  # apart from other tests' nodes
+    with measured(), measured(), measured(setting, sharers) as (budget, process):
+        assert process.own_bytes == budget.limit // parts
+    with measured() as (budget, process):
+        assert process.own_bytes == budget.limit
 
 
 def test_the_limit_follows_a_container_that_is_resized(monkeypatch):

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from balsadb.kv.protocol.shard_map import HOME
 from balsadb.server.config import AUTO, ServeConfig
-from balsadb.server.config.relations import CACHE_BYTES_MIN
+from balsadb.settings.serve import CACHE_BYTES_MIN
 from balsadb.storage.directory.service import Offsets, shard_path
 from balsadb.util.address import format_address, parse_address
 
@@ -52,7 +52,7 @@ def _share(service: ServeConfig, name: str) -> ServeConfig:
         service,
         shards={},
         service_nodes=nodes,
-        cache_bytes=max(CACHE_BYTES_MIN, service.cache_bytes // nodes),
+        cache_bytes=service.cache_bytes and max(CACHE_BYTES_MIN, service.cache_bytes // nodes),
         vector_cache_bytes=service.vector_cache_bytes // nodes,
         skip_entry=service.skip_entry if is_repaired else 0,
         trust_node=service.trust_node if is_repaired else 0,

@@ -19,6 +19,7 @@ import msgspec
 from balsadb.errors import InvariantError
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.checkpoint import Backend, Checkpoint
+from balsadb.kv.store.disk_reader import DiskReader
 from balsadb.kv.store.edited_string import EditedString
 from balsadb.kv.store.existence_filter import ExistenceFilter
 from balsadb.kv.store.expiry_index import ExpiryIndex
@@ -27,14 +28,14 @@ from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_count import KeyCount
 from balsadb.kv.store.key_encoding import Range, is_page
 from balsadb.kv.store.lazy_free import LazyFree
-from balsadb.kv.store.merge import merged_items, merged_slice
+from balsadb.kv.store.merge import merged_items
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.pages import Page, Value
 from balsadb.kv.store.read_cache import RECORD_MEMORY_BYTES, ReadCache
 from balsadb.kv.store.record_table import MISSING, SHARD_SHIFT, RecordTable
 from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, deadline_of
 from balsadb.kv.store.stubs import is_stub
-from balsadb.kv.store.work_meter import DISK_UNITS, UNIT_BYTES, WorkMeter
+from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.store.write_buffer import WriteBuffer
 
 if TYPE_CHECKING:
@@ -92,6 +93,7 @@ class CachedStore(Records):
         """True while the node replays its log at startup (`catch_up`)."""
         self.meter = WorkMeter()
         """Counts the work of the commands that use this store."""
+        self.disk = DiskReader()
         self.views: list[dict[bytes, Cell | None]] = []
         """For each open `StoreView`, the unwritten changes whose cells it shares."""
         self._open(base, keys)
@@ -181,10 +183,7 @@ class CachedStore(Records):
     def _read(self, key: bytes, is_whole: bool = True) -> Record | None:
         """Read a record from disk. The work is counted, but the command is not interrupted here."""
         self.base_reads += 1
-        record = self.base.get(key, is_whole)
-        size = 0 if record is None or is_stub(record[VALUE]) else len(record[VALUE])
-        self.meter.left -= DISK_UNITS + size // UNIT_BYTES
-        return record
+        return self.disk.get(self.base, self.meter, key, is_whole)
 
     # ------------------------------------------------------------------- writes
 
@@ -366,7 +365,7 @@ class CachedStore(Records):
     def slice(self, start: bytes, count: int) -> tuple[list[tuple[bytes, int]], bytes | None]:
         """Return up to `count` keys from `start` on, as (key, expiry time), and the key to resume at."""
         self.base_reads += 1
-        return merged_slice(self.buffer, self.base, start, count)
+        return self.disk.slice(self.base, self.meter, self.buffer, start, count)
 
     # -------------------------------------------------------------- prefetching
 
@@ -386,7 +385,7 @@ class CachedStore(Records):
     def load(self, keys: list[bytes]) -> None:
         """Cache the records of distinct keys with one read of the disk, which is cheaper than several."""
         self.base_reads += len(keys)
-        self.prefetched(keys, self.base.get_many(keys), self.cache.evictions)
+        self.prefetched(keys, self.disk.get_many(self.base, self.meter, keys), self.cache.evictions)
 
     def prefetched(self, keys: Sequence[bytes], records: Sequence[Record | None], evictions: int) -> bool:
         """Cache the records or headers that a prefetch has read; return False if they may be stale (rule R5).

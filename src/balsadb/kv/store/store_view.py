@@ -38,6 +38,7 @@ class StoreView(CachedStore):
         base = MemoryBackend() if live.buffer.pending_clears else live.base.view()
         super().__init__(base, live.key_count.estimate, CACHE_BYTES)
         self.table.complete = False
+        self.disk = live.disk
         for layer in live.buffer.layers():
             self.buffer.changes.update(layer.changes)
         self.buffer.blind = live.buffer.blind.union(*[checkpoint.blind for checkpoint in live.checkpoints])

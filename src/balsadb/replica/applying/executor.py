@@ -1,7 +1,7 @@
 """Applies committed entries to the state machine, and makes checkpoints and installs snapshots between them.
 
-An entry waits until the keys that it needs are in memory (rule R5). One that outlasts its time slice is
-suspended, and resumed in later turns. Until it has finished, nothing else runs on the state (rule B4).
+If the disk is slow, an entry waits until its keys are in memory (rule R5). One that outlasts its time slice
+is suspended, and resumed in later turns. Until it has finished, nothing else runs on the state (rule B4).
 
 If an entry raises, the state is rolled back to the newest checkpoint, and the entries since that checkpoint
 are replayed without clients noticing (rule S9).

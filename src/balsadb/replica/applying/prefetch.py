@@ -1,6 +1,7 @@
 """Prefetches uncached keys from disk before the entry or read that needs them runs (rule R5).
 
-This keeps disk reads off the event loop. This module decides what to read; `server/runtime/record_reader.py`
+This keeps the reads of a slow disk off the event loop. While the disk is quick, commands read what they miss,
+which is cheaper than examining them. This module decides what to read; `server/runtime/record_reader.py`
 reads it.
 
 Value sizes are unknown in advance, so a prefetch has a byte budget and ends when that is used up. The entries
@@ -186,8 +187,11 @@ class Prefetcher:
                 self.in_flight = self.wanted = Prefetch({}, self._machine.store.base, 0, 0, start)
                 return False
             self._machine.store.deadlines.refill()
-        keys: Needs = {}
         rounds = self._entry_rounds
+        if not self._machine.store.disk.is_slow():
+            rounds.count = 0
+            return True
+        keys: Needs = {}
         self._begin_round(rounds)
         self._first_index = index
         time_ms = self._examine(entries, is_risky, keys)
@@ -241,10 +245,13 @@ class Prefetcher:
             return False
         if self._reads:
             return True
+        rounds = self._read_rounds
+        if not self._machine.store.disk.is_slow():
+            rounds.count = 0
+            return True
         if self.in_flight is not None:
             return False
         keys: Needs = {}
-        rounds = self._read_rounds
         self._begin_round(rounds)
         slices: list[tuple[bytes, int]] = []
         count = 0

@@ -85,7 +85,7 @@ class QuickReads:
         return DECLINED
 
     def _attempt(self, command: Command) -> Reply:
-        """Run a command, unless it needs the disk (rule R5) or is not quick (rule R6)."""
+        """Run a command, unless it needs a slow disk (rule R5) or is not quick (rule R6)."""
         machine = self._machine
         meter = machine.meter
         on_interval = meter.on_interval
@@ -93,7 +93,8 @@ class QuickReads:
         meter.on_interval = _abort
         meter.left = QUICK_UNITS
         try:
-            if not machine.store.table.complete and machine.cold.of_reads([command]):
+            store = machine.store
+            if not store.table.complete and store.disk.is_slow() and machine.cold.of_reads([command]):
                 return DECLINED
             reply = machine.read(command)
             size = len(reply) if type(reply) is bytes else reply_bytes(reply, _abort)

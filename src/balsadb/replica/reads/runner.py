@@ -1,4 +1,4 @@
-"""Runs reads on the state machine, between two entries and once their keys are in memory (rule R5).
+"""Runs reads on the state machine, between two entries. If the disk is slow, their keys come first (rule R5).
 
 A read that turns out to be long is handed to `LongReads` (rule R6).
 """

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from balsadb.errors import UsageError
 from balsadb.kv.protocol.shard_map import HOME
-from balsadb.settings.serve import MIB, ServeConfig
+from balsadb.settings.serve import CACHE_BYTES_MIN, MIB, ServeConfig
 from balsadb.settings.values import AUTO, CLUSTER_MEMBERS_MAX, flag
 from balsadb.util.address import parse_address
 
@@ -13,8 +13,6 @@ ELECTION_HEARTBEATS_MIN = 3
 SNAPSHOT_LOG_BYTES_MIN = 4 * MIB
 """Lower bound of `--snapshot-log-bytes`. A WAL segment is a quarter of that setting, and segments below 1 MiB
 would fill faster than files can be created."""
-CACHE_BYTES_MIN = 16 * MIB
-"""Lower bound of `--cache-bytes`. With less, even a small data set would be read from disk constantly."""
 MEMORY_BYTES_MIN = 128 * MIB
 """Lower bound of `--memory-bytes`. A smaller value was probably meant in another unit."""
 
@@ -54,7 +52,7 @@ def check_relations(config: ServeConfig) -> None:
     _check_certificates(config)
     if config.snapshot_log_bytes < SNAPSHOT_LOG_BYTES_MIN:
         raise UsageError(f"--snapshot-log-bytes must be at least {SNAPSHOT_LOG_BYTES_MIN // MIB}MiB")
-    if config.cache_bytes < CACHE_BYTES_MIN:
+    if config.fixed_cache_bytes < CACHE_BYTES_MIN:
         raise UsageError(f"--cache-bytes must be at least {CACHE_BYTES_MIN // MIB}MiB")
     if config.memory_bytes and config.memory_bytes < MEMORY_BYTES_MIN:
         raise UsageError(f"--memory-bytes must be at least {MEMORY_BYTES_MIN // MIB}MiB")

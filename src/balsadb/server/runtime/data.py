@@ -175,7 +175,7 @@ class NodeData:
             cluster_settings=config.cluster_settings,
             shares_limits=config.service_nodes > 1,
             finishes_upgrades=config.auto_finish_upgrades,
-            eviction_bytes_max=config.cache_bytes // 2,
+            eviction_bytes_max=config.fixed_cache_bytes // 2,
         )
         presence = ExistenceFilter(config.presence_bytes, secrets.token_bytes(16))
         machine = StateMachine(

@@ -12,6 +12,7 @@ from typing import Final
 from balsadb.kv.state.memory_budget import UNLIMITED, MemoryBudget
 from balsadb.server.runtime import memory
 from balsadb.server.runtime.periodic import Periodic
+from balsadb.storage.io.sharing import BYTES, FIRST_BYTE, DiskShare
 
 LIMIT_SECONDS: Final = 10.0
 """How often the cgroup's limit is read. A container can be resized while it runs."""
@@ -36,6 +37,10 @@ class ProcessMemory:
         self._sharers = sharers
         self.cgroup_bytes = 0
         """This process's part of the limit of its cgroup; 0 for none."""
+        self.own_bytes = 0
+        """The budget; without a setting, only this node's part of it if other nodes run on the machine."""
+        self._nodes = DiskShare("/", FIRST_BYTE + BYTES)
+        """Counts the nodes that have the same root directory."""
         self._status: int | None = None
         """It stays open, because opening is slow, and fails once clients have taken all descriptors."""
         self._rusage = ctypes.CDLL(None).proc_pid_rusage if sys.platform == "darwin" else None
@@ -54,6 +59,7 @@ class ProcessMemory:
     def stop(self) -> None:
         """Undo `start`."""
         self._following.stop()
+        self._nodes.close()
         if self._status is not None:
             os.close(self._status)
             self._status = None
@@ -67,6 +73,9 @@ class ProcessMemory:
         if self._sharers > 1:
             found -= SUPERVISOR_BYTES // self._sharers
         self._budget.limit = min(self._setting // self._sharers if self._setting else found, UNLIMITED)
+        self._nodes.look(True)
+        nodes = self._sharers if self._setting else max(self._sharers, self._nodes.sharers)
+        self.own_bytes = self._budget.limit * self._sharers // nodes
 
     def measure(self) -> int:
         """Return the process's memory without mapped files, which the kernel can drop; 0 if it is unknown."""

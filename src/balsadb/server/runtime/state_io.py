@@ -12,6 +12,7 @@ from balsadb.replica.applying.prefetch import Prefetch
 from balsadb.replica.reads.job import Computation
 from balsadb.replica.replica import Replica
 from balsadb.server.runtime.clock import Clocks
+from balsadb.server.runtime.disk_pace import DiskPace
 from balsadb.server.runtime.failure import stop_for
 from balsadb.server.runtime.record_reader import is_short, read_rest, read_some
 
@@ -32,14 +33,16 @@ class StateIO:
     def __init__(
         self, replica: Replica, clock: Clocks, loop: asyncio.AbstractEventLoop, wake: Callable[[], None]
     ) -> None:
-        self.has_long_records: Callable[[], bool] = bool
-        """Tells whether the state has records so long that no prefetch may run on the event loop."""
+        self.pace = DiskPace(clock.seconds)
+        """For the replica's store, which reads through it."""
         self._replica = replica
         self._clock = clock
         self._loop = loop
         self._wake = wake
         self._read_from = 0.0
         """Until this time, prefetches run in a worker thread instead of on the event loop."""
+        self._handed_at = 0.0
+        """When a worker thread was last given a prefetch."""
         self._stopped = False
 
     def stop(self) -> None:
@@ -51,7 +54,7 @@ class StateIO:
         seconds = self._clock.seconds
         began = seconds()
         records: list[Record | None] = []
-        if began >= self._read_from and is_short(prefetch) and not self.has_long_records():
+        if began >= self._read_from and is_short(prefetch) and not self.pace.has_long_records():
             patience = READ_SECONDS_MAX + READ_KEY_SECONDS_MAX * len(prefetch.keys)
             try:
                 while not (done := read_some(prefetch, records)) and seconds() - began < patience:
@@ -61,10 +64,12 @@ class StateIO:
             took = seconds() - began
             if took > patience:
                 self._read_from = began + READ_BACKOFF_FACTOR * took
+                self.pace.note_wait(began, began + took, took)
             if done:
                 self._replica.prefetched(prefetch, records)
                 self._wake()
                 return
+        self._handed_at = began
         future = self._loop.run_in_executor(None, partial(read_rest, prefetch, records))
         future.add_done_callback(partial(self._prefetched, prefetch))
 
@@ -76,6 +81,7 @@ class StateIO:
             # perhaps closed.
             done.exception()
             return
+        self.pace.note_thread(self._clock.seconds() - self._handed_at)
         try:
             self._replica.prefetched(prefetch, done.result())
         except Exception as error:

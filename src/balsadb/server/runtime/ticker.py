@@ -45,6 +45,8 @@ class Ticker:
         """Tells whether something outside the replica relies on a turn at every tick."""
         self.on_long_work: Callable[[], None] | None = None
         """Called at every tick while a command takes long."""
+        self.on_tick: Callable[[], None] | None = None
+        """Called at every tick that is not slept through."""
         self.counted_at = 0.0
         """The event loop's time of the last tick that was counted."""
         self.quiet_ticks = 0
@@ -92,6 +94,8 @@ class Ticker:
                 self.on_long_work()
             if not self.is_resting:
                 self._set_timer(self.counted_at + TICK_SECONDS)
+        if self.on_tick is not None:
+            self.on_tick()
         if self._ticks >= self._end_tick:
             self._end_tick = self._ticks + END_TICKS
             self._may_have_written = not self.is_resting

@@ -18,8 +18,32 @@ from balsadb.sim.env.disk import Disk
 
 BEHIND = 0.02
 """Probability that a store reports a RocksDB compaction backlog, which delays the next checkpoint."""
+WAIT_CHANCES = (0.0, 0.02, 0.3, 1.0)
+"""Choices for the probability that a read waits for a machine's disk. In between the extremes, its node
+switches back and forth between prefetching and reading on demand (rule R5)."""
+WAIT_S_MAX = 0.01
 FIRST = "1"
 """The name of a machine's first state store."""
+
+
+class ReadWaits:
+    """The time for which reads have waited for a machine's disk."""
+
+    def __init__(self, rng: random.Random) -> None:
+        self.seconds = 0.0
+        """Their total, which the machine adds to its clock for durations."""
+        self._rng = rng
+        self._chance = rng.choice(WAIT_CHANCES)
+
+    def before[**P, T](self, read: Callable[P, T]) -> Callable[P, T]:
+        """Return a read that may wait first."""
+
+        def waiting(*arguments: P.args, **keywords: P.kwargs) -> T:
+            if self._rng.random() < self._chance:
+                self.seconds += self._rng.random() * WAIT_S_MAX
+            return read(*arguments, **keywords)
+
+        return waiting
 
 
 class SimulatedStore:
@@ -27,12 +51,13 @@ class SimulatedStore:
 
     def __init__(self, state: SimulatedState, base: MemoryBackend) -> None:
         self.base = base
-        self.get, self.get_many, self.get_deadlines = base.get, base.get_many, base.get_deadlines
-        self.slice, self.last_key, self.expiry_entries = base.slice, base.last_key, base.expiry_entries
+        slow = state.waits.before
+        self.get, self.get_many, self.get_deadlines = slow(base.get), slow(base.get_many), base.get_deadlines
+        self.slice, self.last_key, self.expiry_entries = slow(base.slice), base.last_key, base.expiry_entries
         self.sorted_items, self.sessions, self.batch = base.sorted_items, base.sessions, base.batch
         self.parts, self.view, self.open_views = base.parts, base.view, 0
         self.count_orphans = base.count_orphans
-        self.get_shallow = base.get_shallow
+        self.get_shallow = slow(base.get_shallow)
         self._state = state
 
     @property
@@ -80,6 +105,7 @@ class SimulatedState:
         """
         self.disk = disk
         self.rng = rng
+        self.waits = ReadWaits(rng)
         self.states = {FIRST: MemoryBackend()}
         """All state stores by name: the current one, replaced ones, and snapshots not yet switched to."""
         self.installed: Index = 0

@@ -40,8 +40,10 @@ def top_directory(path: str) -> str:
 class DiskShare:
     """One process's part of a file system. Where directories can't be locked, it is the whole."""
 
-    def __init__(self, top: str) -> None:
+    def __init__(self, top: str, first_byte: int = FIRST_BYTE) -> None:
+        """Only processes with the same `first_byte` count each other."""
         self._top = top
+        self._first_byte = first_byte
         self._descriptor: int | None = None
         self.sharers = 1
         """The number of processes at the last `look`, including this one."""
@@ -53,8 +55,8 @@ class DiskShare:
             return
         with contextlib.suppress(OSError):
             if self._descriptor is None:
-                self._descriptor = _enter(self._top)
-            self.sharers = 1 + _count_others(self._descriptor)
+                self._descriptor = _enter(self._top, self._first_byte)
+            self.sharers = 1 + _count_others(self._descriptor, self._first_byte)
 
     def close(self) -> None:
         """Stop taking part."""
@@ -63,11 +65,11 @@ class DiskShare:
         self._descriptor, self.sharers = None, 1
 
 
-def _enter(top: str) -> int:
+def _enter(top: str, first_byte: int) -> int:
     descriptor = os.open(top, os.O_RDONLY)
     try:
         # An ordinary POSIX lock would end whenever this process closes the directory elsewhere.
-        lock = _FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, FIRST_BYTE + secrets.randbelow(BYTES), 1, 0)
+        lock = _FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, first_byte + secrets.randbelow(BYTES), 1, 0)
         fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, lock)
     except OSError:
         os.close(descriptor)
@@ -75,9 +77,9 @@ def _enter(top: str) -> int:
     return descriptor
 
 
-def _count_others(descriptor: int) -> int:
+def _count_others(descriptor: int, first_byte: int) -> int:
     """The kernel names one lock of a range at a time, so ask again on both sides of it."""
-    count, ranges = 0, [(FIRST_BYTE, FIRST_BYTE + BYTES)]
+    count, ranges = 0, [(first_byte, first_byte + BYTES)]
     while ranges and count < SHARERS_MAX - 1:
         begin, end = ranges.pop()
         asked = _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, begin, end - begin, 0)
