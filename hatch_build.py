@@ -130,7 +130,7 @@ COLD = {
     "stream_info subcommands transactions value_copies wait",
     "kv/protocol": "errors event_classes setting_types",
     "kv/state": "libraries search_cache",
-    "kv/store": "memory_backend merge",
+    "kv/store": "memory_backend",
     "kv/types": "tree_checks",
     "raft": "handover invariants membership",
     "replica": "messages",

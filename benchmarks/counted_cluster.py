@@ -95,7 +95,8 @@ JOB = encode(
 JOB_DONE = OK + 5 * b"+QUEUED\r\n" + b"*5\r\n:1\r\n:1\r\n:1\r\n$8\r\nkey00000\r\n:1\r\n"
 SETS = tuple(f"SADD {key} {' '.join(map(str, range(1_000)))}" for key in "ab")
 MEMBERS = [f"key{number:05}" for number in range(1_000)]
-LARGE_SCRIPT, LARGE_COMMAND = "large sorted set: EVAL, 4 clients x 16", "large list: LMOVE, 4 clients x 16"
+LARGE_SCRIPT, LARGE_COMMAND = "large sorted set: EVAL, 1 client x 16", "large list: LMOVE, 1 client x 16"
+"""They have many rounds, since the follower may or may not apply the last one while it is counted."""
 LOADS = {
     "SET, 1 client": Load(SET, OK, 1, 1, 100, 500),
     "SET, 64 clients": Load(SET, OK, 64, 1, 5, 5_000),
@@ -113,19 +114,19 @@ LOADS = {
     LARGE_COMMAND: Load(
         encode("LMOVE ring ring LEFT RIGHT"),
         b"$8\r\nkey00000\r\n",
-        4,
+        1,
         16,
-        4,
-        5_000,
+        40,
+        1_500,
         data=(f"RPUSH ring {' '.join(MEMBERS)}",),
     ),
     LARGE_SCRIPT: Load(
         encode("EVAL RANK 1 ranks KEY"),
         b":1000\r\n",
-        4,
+        1,
         16,
-        2,
-        10_000,
+        32,
+        2_500,
         data=(f"ZADD ranks 0 {' 0 '.join(MEMBERS)}",),
     ),
     "EVAL, 1 client": Load(encode("EVAL SCRIPT 1 KEY b"), b":1\r\n", 1, 1, 30, 1_000),

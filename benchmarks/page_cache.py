@@ -63,7 +63,8 @@ class Load:
         start = int(key[-8:], 16) % (len(self._noise) - VALUE_BYTES)
         return key + self._noise[start : start + VALUE_BYTES - len(key)]
 
-    def _ask(self, commands: list[bytes]) -> Iterator[Any]:
+    def ask(self, commands: list[bytes]) -> Iterator[Any]:
+        """Send a pipeline, and yield its replies."""
         self._connection.sendall(b"".join(commands))
         self.sent += sum(map(len, commands))
         for _ in commands:
@@ -79,7 +80,7 @@ class Load:
         self._random.shuffle(self.keys)
         for first in range(0, len(self.keys), PIPELINE):
             keys = self.keys[first : first + PIPELINE]
-            for key, reply in zip(keys, self._ask([command(key) for key in keys]), strict=True):
+            for key, reply in zip(keys, self.ask([command(key) for key in keys]), strict=True):
                 if isinstance(reply, Exception) or not is_right(key, reply):
                     raise BenchError(f"{key!r}: the reply is {str(reply)[:200]}")
 
@@ -96,7 +97,7 @@ class Load:
         cursor = b""
         found = 0
         while cursor != b"0":
-            [(cursor, keys)] = self._ask([pack_command("SCAN", cursor or "0", "COUNT", "1000")])
+            [(cursor, keys)] = self.ask([pack_command("SCAN", cursor or "0", "COUNT", "1000")])
             found += len(keys)
         if found < len(self.keys):
             raise BenchError(f"SCAN has found {found} of {len(self.keys)} keys")
@@ -118,7 +119,7 @@ def _fact(pid: int, file: str, name: str) -> int:
     return int(re.findall(rf"{name}:\s+(\d+)", Path(f"/proc/{pid}/{file}").read_text())[0])
 
 
-def _settled(pid: int, load: Load) -> list[float]:
+def settled(pid: int, load: Load) -> list[float]:
     """Wait for the end of background work. Return the node's CPU time, and its bytes read and written."""
     before = -QUIET_BYTES
     while True:
@@ -130,7 +131,8 @@ def _settled(pid: int, load: Load) -> list[float]:
         time.sleep(QUIET_SECONDS)
 
 
-def _disk_bytes(directory: Path) -> int:
+def disk_bytes(directory: Path) -> int:
+    """Return the space that the files in a directory take."""
     size = 0
     for path in directory.rglob("*"):
         with suppress(FileNotFoundError):
@@ -142,18 +144,18 @@ def measure(pid: int, load: Load, directory: Path) -> Iterator[list[str]]:
     """Yield a row for each command."""
     phases = {"SET": load.set, "GET": load.get, "SCAN": load.scan, "TTL": load.ttl}
     count = len(load.keys)
-    before = _settled(pid, load)
+    before = settled(pid, load)
     for name, phase in (phases | {"EXPIRE": load.expire, "DEL": load.delete}).items():
         Path(f"/proc/{pid}/clear_refs").write_text("5")
         began = time.monotonic()
         phase()
         rate = count / (time.monotonic() - began)
-        after = _settled(pid, load)
+        after = settled(pid, load)
         cpu, *moved = (new - old for new, old in zip(after, before, strict=True))
         before = after
         row = [f"`{name}`", f"{float(f'{rate:.3g}'):,.0f}", f"{1e6 * cpu / count:,.1f}"]
         row += [f"{size / count / VALUE_BYTES:.3f}" for size in moved]
-        row += [f"{_disk_bytes(directory) / 1e9:.1f}", f"{_fact(pid, 'status', 'VmHWM') >> 10:,}"]
+        row += [f"{disk_bytes(directory) / 1e9:.1f}", f"{_fact(pid, 'status', 'VmHWM') >> 10:,}"]
         say("  ".join(row))
         yield row
 
