@@ -35,7 +35,7 @@ def options(cache, usual=rocksdb._options):
 rocksdb._options = options
 main()
 """
-VARIANTS = ("none", 256), ("lz4", 256), ("none", 1024), ("lz4", 1024)
+VARIANTS = ("none", 256), ("lz4", 256), ("none", 1024)
 """The compression, and the MiB of the base level."""
 KEYS_MAX = 300_000
 READS = 20_000
@@ -93,10 +93,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("--megabytes", type=int, default=400, help="of all large values (default 400)")
     parser.add_argument("--python", default=sys.executable, help="of the environment that has the node")
+    parser.add_argument("--only", nargs="+", choices=VALUES, default=VALUES, help="which values")
     options = parser.parse_args()
     settings = SETTINGS | {"cache-bytes": "16MiB"}
     rows = []
-    for values, (size, _) in VALUES.items():
+    for values in options.only:
+        size = VALUES[values][0]
         for compression, base in VARIANTS:
             command = [options.python, "-c", NODE.format(compression, base), "serve"]
             with (

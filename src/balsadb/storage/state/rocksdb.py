@@ -465,7 +465,7 @@ def _options(block_cache: Cache) -> Options:
     options.set_writable_file_max_buffer_size(HANDED_BYTES)
     options.set_auto_tuned_ratelimiter(COMPACTION_BYTES_MAX, COMPACTION_SLICE_US, COMPACTION_FAIRNESS)
     options.set_target_file_size_base(FILE_BYTES)
-    # Compression would take a quarter of the compaction time, and event loop time for each checkpoint.
+    # The disk guard and `has_long_records` go by the sizes of files, which compression would distort.
     options.set_compression_type(DBCompressionType.none())
     options.set_level_compaction_dynamic_level_bytes(True)
     options.set_max_log_file_size(INFO_LOG_BYTES_MAX)
