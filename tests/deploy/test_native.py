@@ -146,6 +146,7 @@ def test_a_hot_module_avoids_what_the_compiler_gets_wrong(name):
     check_generator_expressions(tree)
     check_named_tuples(tree)
     check_reads_after_none(tree)
+    assert "cached_property" not in ast.dump(tree), "compiled, it caches nothing"
 
 
 @pytest.mark.slow

@@ -5,7 +5,6 @@ The text is the only item of a `Collection`, so that expiry, COPY, sizes and bac
 
 from __future__ import annotations
 
-from functools import cached_property
 from typing import Any, Final
 
 from balsadb.kv.documents.paths import Path
@@ -62,19 +61,25 @@ class Document:
         self._space = space
         self._added = 0
         self._parsed_bytes = self._parsed_items = 0
+        self._root: Node | None = None
+        self._selection: Selection | None = None
 
-    @cached_property
+    @property
     def root(self) -> Node:
         """The whole document. Raises CommandFailed if an older release has stored one that is too large."""
-        if not self._space.is_reader:  # which the node's memory budget limits instead
-            self._check_decodable(self.text)
-        self._space.count_items(len(self.text) // _LOOKED_BYTES)
-        return Node(self.codec.decode(self.text, self.scratch), None, None)
+        if self._root is None:
+            if not self._space.is_reader:  # which the node's memory budget limits instead
+                self._check_decodable(self.text)
+            self._space.count_items(len(self.text) // _LOOKED_BYTES)
+            self._root = Node(self.codec.decode(self.text, self.scratch), None, None)
+        return self._root
 
-    @cached_property
+    @property
     def selection(self) -> Selection:
         """Counts the work of all paths."""
-        return Selection(self._space, self.root, len(self.text), self._steps_min, self.scratch)
+        if self._selection is None:
+            self._selection = Selection(self._space, self.root, len(self.text), self._steps_min, self.scratch)
+        return self._selection
 
     def find(self, path: Path) -> list[Node]:
         """Return the matches of a path."""
