@@ -255,6 +255,8 @@ class Node:
         if not self.config.cache_bytes and owns_process.is_set():
             fixed, seconds = self.config.fixed_cache_bytes, self._clock.seconds
             loan = CacheLoan(self.replica.store, budget, fixed, lambda: memory.own_bytes, seconds)
+            blocks = self.config.block_cache_bytes
+            loan.keep_blocks = lambda keeps: self._checkpoints.store.block_cache.set_capacity(keeps * blocks)
             self._driver.ticker.on_tick = loan.tick
         self._introspection = Introspection(
             Parts(

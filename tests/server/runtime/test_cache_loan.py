@@ -25,7 +25,9 @@ class Process:
         budget = MemoryBudget()
         budget.measure = lambda: self.other_mib * MIB + self.cache.cached_bytes
         budget.give_back = lambda: self.given_back.append(self.cached_mib)
-        self.tick = CacheLoan(store, budget, 256 * MIB, lambda: self.mib * MIB, seconds).tick
+        loan = CacheLoan(store, budget, 256 * MIB, lambda: self.mib * MIB, seconds)
+        self.blocks_kept = []
+        self.tick, loan.keep_blocks = loan.tick, self.blocks_kept.append
         self._keys = count()
 
     @property
@@ -52,15 +54,16 @@ def test_the_records_get_what_a_quarter_of_the_budget_leaves(budget, records):
 def test_the_cache_gives_way_at_half_of_the_budget_and_grows_again():
     process = Process(2048)
     process.read(400)
-    for other, records in (800, 224), (1900, 64):
+    for other, records in (800, 224), (1400, 64), (1900, 0):
         process.other_mib = other
         process.tick()
         assert process.cached_mib == process.given_back[-1] == records
         process.read(100)
         assert process.cached_mib == records
+    assert process.blocks_kept == [False]
     process.other_mib = 200
     process.read(400)
-    assert process.cached_mib == 320
+    assert (process.cached_mib, process.blocks_kept) == (320, [False, True])
 
 
 def test_a_lower_budget_is_followed_in_short_steps():

@@ -305,7 +305,7 @@ def test_a_closed_state_frees_its_block_cache_and_needs_no_garbage_collection(pa
     store = StateStore(path)
     put(store, 1, a=bytes(100_000))
     store.get(b"a")
-    cache, alive = store._block_cache, weakref.ref(store)
+    cache, alive = store.block_cache, weakref.ref(store)
     assert cache.get_usage() > 100_000
     gc.disable()
     try:

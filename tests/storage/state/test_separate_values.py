@@ -173,7 +173,7 @@ def test_a_scan_of_database_0_reads_no_large_value_of_another_database(node, sma
     node.batch("DEL k", *(f"SET {number} v" for number in range(small_keys)))
     node.restart()
     for capacity in (0, BLOCK_CACHE_BYTES):  # empty the cache, which `write_oldest` has filled
-        node.store._block_cache.set_capacity(capacity)
+        node.store.block_cache.set_capacity(capacity)
     for command in ("SCAN 0", "RAFT.RANDOMKEY 12345678"):
         node.read(command)
         assert node.store.properties(["block-cache-usage"])["block-cache-usage"] < 300_000, command

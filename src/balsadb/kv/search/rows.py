@@ -179,7 +179,7 @@ class _RowBuilder:
         """Return a field's values, without nulls and empty vectors. An array stands for its elements."""
         self.field = field
         if self._document is None:
-            found = [Hash(self._space, self._value).get(field.identifier)]
+            found: list[Any] = [Hash(self._space, self._value).get(field.identifier)]
         else:
             found = []
             for node in self._document.find(parse_path(field.identifier)):

@@ -209,8 +209,8 @@ class StateStore(StateReader):
         access = AccessType.read_only() if read_only else AccessType.read_write()
         # Pass the options for the default column family explicitly. Otherwise, for an existing database,
         # rocksdict loads them from a file that includes neither the block cache nor the Bloom filters.
-        self._block_cache = Cache(block_cache_bytes)
-        self._options = options = _options(self._block_cache)
+        self.block_cache = Cache(block_cache_bytes)
+        self._options = options = _options(self.block_cache)
         options.set_disable_auto_compactions(paused)
         self._compaction = Compaction.PAUSED if paused else Compaction.LAZY
         self._nudges = 0
@@ -395,7 +395,7 @@ class StateStore(StateReader):
             self._writeback = None  # it refers to this store, and a server frees no reference cycles
         if self._whole:
             self._database.close()
-        self._block_cache.set_capacity(0)  # this store may still be referred to
+        self.block_cache.set_capacity(0)  # this store may still be referred to
         if self._space is not None:
             self._space.close()
 
