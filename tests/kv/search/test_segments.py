@@ -315,6 +315,7 @@ def test_the_last_failure_is_stored(field, value, cause):
     assert library.machine.databases.total_size == library.measure()
 
 
+@pytest.mark.patches
 def test_ligatures_count_towards_the_limit_as_they_are_spelled_out(monkeypatch):
     monkeypatch.setattr("balsadb.kv.search.rows.WORDS_BYTES_MAX", 600)
     library = Library()

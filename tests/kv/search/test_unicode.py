@@ -140,6 +140,7 @@ def test_an_expansion_that_is_too_large_to_list_finds_the_same(texts, monkeypatc
 
 
 @pytest.mark.slow
+@pytest.mark.patches
 def test_a_chinese_book_has_more_words_than_a_document_may_have_values(fed, monkeypatch):
     letters = [chr(0x4E00 + n) for n in range(370)]
     book = "".join(one + other for one in letters[:185] for other in letters[185:])

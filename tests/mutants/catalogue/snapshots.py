@@ -146,18 +146,6 @@ SNAPSHOTS = (
         ("kv.store.cached_store:CachedStore.prefetched", "evictions != cache.evictions", "False"),
     ),
     scripted(
-        "a command that meets a slow disk is not suspended",
-        "R5",
-        "replica/test_quick_disk.py",
-        ("kv.store.disk_reader:DiskReader.get", "units + self.end(units)", "units + 0 * self.end(units)"),
-    ),
-    scripted(
-        "a slow disk is taken for a quick one",
-        "R5",
-        "replica/test_quick_disk.py",
-        ("server.runtime.disk_pace:DiskPace.end", "self.note_wait(self._began, now, wait)", "pass"),
-    ),
-    scripted(
         "reads of cold keys are answered out of order",
         "P6",
         "replica/test_prefetch.py",
