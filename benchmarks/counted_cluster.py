@@ -96,7 +96,7 @@ JOB_DONE = OK + 5 * b"+QUEUED\r\n" + b"*5\r\n:1\r\n:1\r\n:1\r\n$8\r\nkey00000\r\
 SETS = tuple(f"SADD {key} {' '.join(map(str, range(1_000)))}" for key in "ab")
 MEMBERS = [f"key{number:05}" for number in range(1_000)]
 LARGE_SCRIPT, LARGE_COMMAND = "large sorted set: EVAL, 1 client x 16", "large list: LMOVE, 1 client x 16"
-"""They have many rounds, since the follower may or may not apply the last one while it is counted."""
+"""They have many rounds, since the follower may apply the last few while they are counted, or later."""
 LOADS = {
     "SET, 1 client": Load(SET, OK, 1, 1, 100, 500),
     "SET, 64 clients": Load(SET, OK, 64, 1, 5, 5_000),
@@ -116,7 +116,7 @@ LOADS = {
         b"$8\r\nkey00000\r\n",
         1,
         16,
-        40,
+        120,
         1_500,
         data=(f"RPUSH ring {' '.join(MEMBERS)}",),
     ),
@@ -125,7 +125,7 @@ LOADS = {
         b":1000\r\n",
         1,
         16,
-        32,
+        96,
         2_500,
         data=(f"ZADD ranks 0 {' 0 '.join(MEMBERS)}",),
     ),
