@@ -13,6 +13,7 @@ from redis.backoff import NoBackoff
 from balsadb.client.core.call import Address
 from balsadb.redis.adapter import FailOver, Packed
 from balsadb.redis.carrier import AsyncCarrier
+from balsadb.redis.direct import ask_followers
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Client, Pool
 from balsadb.redis.parsers import INCOMPLETE
@@ -75,10 +76,12 @@ class AsyncFailOver(FailOver):
             await super().send_packed_command(command, check_health=False)
 
     async def _send(self, commands: list[list[bytes]]) -> None:
-        if data := self._conversation.begin_directly(commands):
+        conversation = self._conversation
+        if data := conversation.begin_directly(commands):
             self._write(memoryview(data), 0)
+            ask_followers(conversation.direct, conversation.driver)
         else:
-            await self._conversation.send(commands)
+            await conversation.send(commands)
 
     async def can_read(self, timeout: float = 0) -> bool:  # noqa: ASYNC109
         """Tell whether a reply or message is there. A pool asks that before it lends a connection."""

@@ -20,7 +20,7 @@ from balsadb.errors import UsageError
 from balsadb.redis import rq_worker
 from balsadb.redis.adapter import FailOver, Packed
 from balsadb.redis.carrier import NOT_READY, BlockingCarrier, poll
-from balsadb.redis.direct import DIRECT_SECONDS
+from balsadb.redis.direct import DIRECT_SECONDS, ask_followers
 from balsadb.redis.interruptions import pass_on_interruption
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Pool
@@ -141,8 +141,9 @@ class Blocking(FailOver):
     def _send_directly(self, commands: list[list[bytes]]) -> bool:
         """Write data commands straight to the socket, and tell whether that was allowed."""
         sock = self._sock
+        conversation = self._own_conversation
         try:
-            if sock is None or not (data := self._own_conversation.begin_directly(commands)):
+            if sock is None or not (data := conversation.begin_directly(commands)):
                 return False
             try:
                 if sock.gettimeout() != DIRECT_SECONDS:
@@ -152,6 +153,7 @@ class Blocking(FailOver):
                 pass_on_interruption(error)
                 with contextlib.suppress(OSError):
                     sock.shutdown(socket.SHUT_RDWR)  # the core's read reports the loss
+            ask_followers(conversation.direct, conversation.driver)
         except BaseException as error:
             run(self._conversation.recover(error))
             raise

@@ -16,9 +16,9 @@ DIRECT_SECONDS: Final = 0.05
 """How long a caller waits for the replies, before the core takes the commands over."""
 
 
-def ask_followers(path: DirectPath, driver: Driver) -> None:
-    """Ask the followers to confirm the read that is being sent, if they are to."""
-    if path.header:
+def ask_followers(path: DirectPath | None, driver: Driver) -> None:
+    """Ask the followers to confirm the read that was just sent, if they are to."""
+    if path is not None and path.header:
         for number in path.followers.links:
             driver.write(number, ASK_FOR_TERM, WAIT_SECONDS)
 

@@ -29,7 +29,7 @@ from balsadb.errors import (
 from balsadb.redis import rq_worker
 from balsadb.redis.breaker import watch_over
 from balsadb.redis.carrier import Endpoint
-from balsadb.redis.direct import DIRECT_SECONDS, ask_followers, receive_directly
+from balsadb.redis.direct import DIRECT_SECONDS, receive_directly
 from balsadb.redis.errors import WaitUnknown, translate
 from balsadb.redis.inbox import Inbox
 from balsadb.redis.parsers import Reader
@@ -128,7 +128,7 @@ class Conversation:
     # ------------------------------------------------------------------ the direct path
 
     def begin_directly(self, commands: list[list[bytes]]) -> bytes:
-        """Return data commands for the caller to write to the socket; nothing if they are for `send`."""
+        """Return data commands for the caller to write, before `ask_followers`; nothing if they are for `send`."""
         driver = self.driver
         if self._inbox.ready or driver.pid != os.getpid():
             return b""
@@ -138,9 +138,8 @@ class Conversation:
             if self.direct is None and self._is_at_rest:
                 self.direct = self._commands.direct_path(now)
             data = b"" if self.direct is None else self._commands.send_directly(self.direct, commands, now)
-        if data and self.direct is not None:
+        if data:
             self._unanswered = commands
-            ask_followers(self.direct, driver)
         return data
 
     @property
