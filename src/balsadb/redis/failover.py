@@ -128,7 +128,7 @@ class Conversation:
     # ------------------------------------------------------------------ the direct path
 
     def begin_directly(self, commands: list[list[bytes]]) -> bytes:
-        """Return data commands for the caller to write, before `ask_followers`; nothing if they are for `send`."""
+        """Return data commands to write before `ask_followers`; nothing if they are for `send`."""
         driver = self.driver
         if self._inbox.ready or driver.pid != os.getpid():
             return b""
