@@ -38,7 +38,7 @@ QUERIES = 300
 WARM_UP = 2_000
 SLOWDOWN_MAX = 2.0
 MEMORY_MIB_MAX = 1_024
-"""What docs/sizing.md asks for a node with the default cache."""
+"""Half of what docs/sizing.md asks for a node."""
 
 
 def document(number: int, size: int) -> tuple[str, str]:
@@ -220,7 +220,8 @@ def main() -> int:
     programs = postgres.programs_in(options.postgres)
     with contextlib.ExitStack() as stack:
         for size in options.documents:
-            stores[f"BalsaDB, {size:,}"] = Node(stack.enter_context(RestartedCluster(nodes=1))), size
+            cluster = RestartedCluster(nodes=1, settings={"memory-bytes": "2GiB"})
+            stores[f"BalsaDB, {size:,}"] = Node(stack.enter_context(cluster)), size
         ours = list(stores)
         for size in options.documents:
             server = stack.enter_context(postgres.running(programs, shared_buffers="256MB"))

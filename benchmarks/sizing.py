@@ -144,4 +144,4 @@ def measure_changes(experiment: Experiment) -> None:
         changes.idle_connections(ours)
         changes.memory_limits(ours)
         changes.compare("values of 4 KiB", ours, ["SET"], value_bytes=4096)
-    changes.many_keys(experiment.cluster("many"))
+    changes.many_keys(experiment.cluster("many", settings={"memory-bytes": "2GiB"}))

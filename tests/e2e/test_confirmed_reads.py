@@ -163,6 +163,20 @@ def test_each_client_asks_followers_without_a_permission_and_outlasts_a_frozen_o
             call("get", "other")
 
 
+def test_a_call_may_follow_a_lone_read_at_once(secured):
+    async def read_after(turns, clerk):
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        return await clerk.get("k")
+
+    async def main():
+        async with Clerk(secured.servers, password="a long password") as clerk:
+            for turns in [*range(8)] * 50:
+                assert await asyncio.gather(clerk.get("k"), read_after(turns, clerk)) == [b"v", b"v"]
+
+    asyncio.run(main())
+
+
 def test_the_programs_own_login_code_does_not_run_for_a_follower(secured):
     logins = []
 

@@ -85,8 +85,8 @@ def test_a_follower_is_busy_for_a_while_if_many_clients_ask_at_once():
     assert confirmation.tell_term(0, BUSY_MS + 1).text.endswith(b"idle")
 
 
-def test_only_a_lone_read_is_unwrapped():
+def test_the_header_is_taken_off_the_first_command_and_counts_only_if_that_is_alone():
     wrapped = b"CLERK READ c/1 2 GET k".split()
-    assert unwrap([wrapped, wrapped]) is None
+    assert (unwrap(two := [wrapped, [b"PING"]]), two) == (None, [wrapped[4:], [b"PING"]])
     assert unwrap([wrapped[:4]]) is None
     assert (unwrap(commands := [wrapped]), commands) == (wrapped[:4], [wrapped[4:]])

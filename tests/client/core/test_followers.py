@@ -134,9 +134,10 @@ def test_otherwise_the_leader_confirms_it_and_the_next_follower_is_tried_later(d
     assert list(scene.open) == ["a", "c"]
 
 
-def test_an_error_needs_confirmation_too():
+def test_an_error_is_left_to_a_plain_read():
     scene = Scene()
     call = scene.read()
+    scene.agree("b")
     scene.reply("a", b"-WRONGTYPE stale\r\n")
     assert (call.done, scene.sent["a"]) == (False, GET.encoded())
 

@@ -23,12 +23,15 @@ _HEADER_ARGUMENTS: Final = 4
 
 
 def unwrap(commands: list[list[bytes]]) -> list[bytes] | None:
-    """Take the header off a lone `CLERK READ term followers command ...`, and return it; else None."""
+    """Take the header off a leading `CLERK READ term followers command ...`. Return it if that is alone.
+
+    A client sends it on an idle connection, but its next commands may arrive in the same piece.
+    """
     argv = commands[0]
-    if argv[0] != b"CLERK" or len(commands) > 1 or len(argv) <= _HEADER_ARGUMENTS or argv[1] != b"READ":
+    if argv[0] != b"CLERK" or len(argv) <= _HEADER_ARGUMENTS or argv[1] != b"READ":
         return None
     commands[0] = argv[_HEADER_ARGUMENTS:]
-    return argv[:_HEADER_ARGUMENTS]
+    return argv[:_HEADER_ARGUMENTS] if len(commands) == 1 else None
 
 
 class ClientConfirmation:

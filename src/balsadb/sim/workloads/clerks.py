@@ -33,6 +33,7 @@ NAP_US_MAX = 3_000_000
 """Maximum length of an occasional idle period, long enough for the Clerk's session to expire."""
 LONE_READS = 0.7
 """How often a Clerk that asks for leases or confirms its reads sends a lone GET."""
+FOLLOWING_US_MAX = 1_000
 CALLS_MAX = 6
 """Maximum number of concurrent calls."""
 PATIENCE_SECONDS = (0.2, 1.0, 4.0)
@@ -112,12 +113,20 @@ class ClerkClient:
         if not self.stopped and self._reads_alone():
             self._submit([self._draw(0.0)])
             self._sockets.wake()
+            if self._world.plan.lone_reads and self._rng.random() < 0.2:
+                self._world.scheduler.after(self._rng.randrange(FOLLOWING_US_MAX), self._follow_read)
         elif not self.stopped:
             for _ in range(self._rng.randint(1, CALLS_MAX)):
                 has_two = (
                     self._world.plan.spreads and self._core.options.sessions and self._rng.random() < 0.4
                 )
                 self._submit(self._draw_two() if has_two else [self._draw(self._rng.random())])
+            self._sockets.wake()
+
+    def _follow_read(self) -> None:
+        """Make another call while a lone read is in flight, as another task would."""
+        if self._calls and not self.stopped:
+            self._submit([self._draw(self._rng.random())])
             self._sockets.wake()
 
     def _reads_alone(self) -> bool:
@@ -158,6 +167,8 @@ class ClerkClient:
 
     def _note(self, call: Call, reply: Any, action: Action, key: bytes, value: bytes, called: float) -> None:
         error = call.error
+        if "CLERK READ" in str(error):
+            raise SafetyViolation("answers", f"{action.value} {key!r} of client {self.number}: {error}")
         if "sequence number" in str(error):
             raise SafetyViolation("sessions", f"{action.value} {key!r} of client {self.number}: {error}")
         if isinstance(error, CommandError) and error.code == "CROSSSLOT" and self._world.plan.divides:

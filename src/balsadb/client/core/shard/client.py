@@ -271,8 +271,7 @@ class ShardClient:
             again.append(call)
             return 0
         error_class = self._classify(connection, refusal)
-        is_unconfirmed = call.header and error_class not in TEMPORARY and not self.followers.has_confirmed
-        if is_unconfirmed or self.rule.refused(refusal, error_class):
+        if (call.header and error_class not in TEMPORARY) or self.rule.refused(refusal, error_class):
             again.append(call)
         if error_class in TEMPORARY:
             self._learn(connection, refusal.cause, refusal.redirect)

@@ -24,7 +24,7 @@ from balsadb.server.clients.services.positions import Names, read_position
 
 TAG_BYTES: Final = 8
 
-_NOT_ALONE: Final = ErrorReply(b"ERR CLERK READ must be the only command in flight")
+_NOT_FIRST: Final = ErrorReply(b"ERR CLERK READ needs an idle connection")
 _WITHOUT_MULTI: Final = ErrorReply(b"ERR CLERK WATCH without MULTI")
 _WITHOUT_HELLO: Final = ErrorReply(b"ERR CLERK POSITIONS without CLERK HELLO")
 _WITHOUT_POSITIONS: Final = ErrorReply(b"ERR CLERK RESUME without CLERK POSITIONS")
@@ -97,7 +97,7 @@ CLERK: Final = Container(
         b"LEASES": _leases,
         b"LEAVE": _leave,
         b"POSITIONS": _positions,
-        b"READ": lambda *_: _NOT_ALONE,
+        b"READ": lambda *_: _NOT_FIRST,
         b"RESUME": lambda *_: _WITHOUT_POSITIONS,
         b"TERM": _term,
         b"WATCH": lambda *_: _WITHOUT_MULTI,
