@@ -28,7 +28,7 @@ CLIENTS = "balsadb.redis", "balsadb.redis.asyncio", "BlockingClerk", "Clerk", "p
 
 def measure(experiment: Experiment, readers: int) -> None:
     """Measure the reads a second of so many readers."""
-    cells = {}
+    cells: dict[tuple[str, str], tuple[Program, str]] = {}
     for build, python in experiment.builds.items():
         servers = ",".join(experiment.cluster(build).cluster.servers)
         urls = dict.fromkeys(CLIENTS, f"balsadb://{servers}/0")

@@ -20,8 +20,8 @@ def count_direct_commands(monkeypatch):
         return data
 
     def accept(self, source):
-        finish(self, source)
         counts.answered += 1
+        return finish(self, source)
 
     monkeypatch.setattr(Conversation, "begin_directly", begin_directly)
     monkeypatch.setattr(Inbox, "accept", accept)

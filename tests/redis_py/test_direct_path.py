@@ -58,7 +58,8 @@ def direct(monkeypatch):
     """The counts, which don't depend on the machine's speed."""
     monkeypatch.setattr(sockets, "ClerkOptions", partial(ClerkOptions, discover=False, prefer_leader=False))
     monkeypatch.setattr("balsadb.redis.connection.DIRECT_SECONDS", 5)
-    monkeypatch.setattr("balsadb.redis.direct.DIRECT_SECONDS", 5)
+    monkeypatch.setattr("balsadb.redis.asyncio.DIRECT_SECONDS", 5)
+    monkeypatch.setattr(failover, "DIRECT_SECONDS", 5)
     return count_direct_commands(monkeypatch)
 
 

@@ -15,7 +15,7 @@ from redis_py.direct import CALLS, count_direct_commands
 
 pytestmark = pytest.mark.slow
 
-DIRECT_FILES = "balsadb/redis/connection.py", "balsadb/redis/failover.py", "redis/inbox.py", "/direct.py"
+DIRECT_FILES = "balsadb/redis/connection.py", "balsadb/redis/failover.py", "redis/inbox.py", "shard/direct.py"
 
 
 class TimeLimit(Exception):

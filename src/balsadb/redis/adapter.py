@@ -102,7 +102,8 @@ class FailOver(Base):
     def _split(self, words: Sequence[Any]) -> list[bytes]:
         """Encode a command's arguments, splitting a name such as "CONFIG GET" in two."""
         argv = list(map(bytes, map(self.encoder.encode, words)))
-        argv[:1] = argv[0].split()
+        if not argv[0].isalpha():
+            argv[:1] = argv[0].split()
         return argv
 
     def _make_reader(self) -> Reader:

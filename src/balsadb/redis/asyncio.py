@@ -13,7 +13,8 @@ from redis.backoff import NoBackoff
 from balsadb.client.core.call import Address
 from balsadb.redis.adapter import FailOver, Packed
 from balsadb.redis.carrier import AsyncCarrier
-from balsadb.redis.direct import ask_followers
+from balsadb.redis.failover import DIRECT_SECONDS
+from balsadb.redis.followers import ask_followers, await_followers
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Client, Pool
 from balsadb.redis.parsers import INCOMPLETE
@@ -79,7 +80,8 @@ class AsyncFailOver(FailOver):
         conversation = self._conversation
         if data := conversation.begin_directly(commands):
             self._write(memoryview(data), 0)
-            ask_followers(conversation.direct, conversation.driver)
+            if (direct := conversation.direct) is not None and direct.header:
+                ask_followers(direct.followers, conversation.driver)
         else:
             await conversation.send(commands)
 
@@ -103,12 +105,29 @@ class AsyncFailOver(FailOver):
             return await super().read_response(disable_decoding, *args, **options)
         timeout = args[0] if args else options.get("timeout")
         if timeout is None:
-            reply = await self._conversation.read_directly(not disable_decoding)
+            reply = await self._read_directly(not disable_decoding)
             if reply is not INCOMPLETE:
                 return reply
         subscriber = options.get("disconnect_on_error") is False
         reply = await self._conversation.read(timeout, subscriber, disable_decoding)
         return await handler(reply) if (handler := self._push_handler(reply)) else reply
+
+    async def _read_directly(self, decodes: bool) -> Any:
+        conversation = self._conversation
+        direct = conversation.direct
+        if direct is not None and direct.commands:
+            driver = conversation.driver
+            try:
+                while conversation.receive_directly(await driver.main.read(DIRECT_SECONDS), decodes):
+                    pass
+                if direct.header:
+                    await await_followers(direct.followers, driver)
+            except OSError:
+                pass  # the stream raises it again
+            except BaseException:
+                await conversation.end("a call was interrupted")
+                raise
+        return conversation.next_directly(decodes)
 
     # ------------------------------------------------------------------ for the carrier
 

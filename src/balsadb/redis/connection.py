@@ -19,8 +19,9 @@ from balsadb.client.core.session import LONG_TIMEOUT
 from balsadb.errors import UsageError
 from balsadb.redis import rq_worker
 from balsadb.redis.adapter import FailOver, Packed
-from balsadb.redis.carrier import NOT_READY, BlockingCarrier, poll
-from balsadb.redis.direct import DIRECT_SECONDS, ask_followers
+from balsadb.redis.carrier import NOT_READY, READ_BYTES, BlockingCarrier, poll
+from balsadb.redis.failover import DIRECT_SECONDS
+from balsadb.redis.followers import ask_followers, await_followers
 from balsadb.redis.interruptions import pass_on_interruption
 from balsadb.redis.kinds import Kinds
 from balsadb.redis.making import Pool
@@ -32,6 +33,15 @@ WRITE_BYTES_MAX: Final = 256 * 1024
 
 
 run: Final = BlockingCarrier.run
+
+
+def _receive(sock: socket.socket | None) -> bytes:
+    """Return what arrives within the socket's timeout."""
+    try:
+        return b"" if sock is None else sock.recv(READ_BYTES)
+    except OSError as error:
+        pass_on_interruption(error)
+        return b""  # the core waits on, or finds the connection closed
 
 
 class Never(Retry):
@@ -123,11 +133,16 @@ class Blocking(FailOver):
 
     def read_response(self, disable_decoding: bool = False, **options: Any) -> Any:
         """Return the next reply, or raise it if it is an error."""
-        if self._own_conversation.direct is not None:
+        conversation = self._own_conversation
+        if (direct := conversation.direct) is not None:
             try:
-                if (
-                    reply := run(self._own_conversation.read_directly(not disable_decoding))
-                ) is not INCOMPLETE:
+                while direct.commands and conversation.receive_directly(
+                    _receive(self._sock), not disable_decoding
+                ):
+                    pass
+                if direct.header and direct.commands:
+                    run(await_followers(direct.followers, conversation.driver))
+                if (reply := conversation.next_directly(not disable_decoding)) is not INCOMPLETE:
                     return reply
             except BaseException as error:
                 run(self._conversation.recover(error))
@@ -153,7 +168,8 @@ class Blocking(FailOver):
                 pass_on_interruption(error)
                 with contextlib.suppress(OSError):
                     sock.shutdown(socket.SHUT_RDWR)  # the core's read reports the loss
-            ask_followers(conversation.direct, conversation.driver)
+            if (direct := conversation.direct) is not None and direct.header:
+                ask_followers(direct.followers, conversation.driver)
         except BaseException as error:
             run(self._conversation.recover(error))
             raise

@@ -29,7 +29,6 @@ from balsadb.errors import (
 from balsadb.redis import rq_worker
 from balsadb.redis.breaker import watch_over
 from balsadb.redis.carrier import Endpoint
-from balsadb.redis.direct import DIRECT_SECONDS, receive_directly
 from balsadb.redis.errors import WaitUnknown, translate
 from balsadb.redis.inbox import Inbox
 from balsadb.redis.parsers import Reader
@@ -42,6 +41,8 @@ ABSENCE: Final = 1.0
 
 This keeps pending calls from timing out although their replies are already in the socket buffer.
 """
+DIRECT_SECONDS: Final = 0.05
+"""How long a caller waits for replies on the direct path, before the core takes the commands over."""
 LISTENING: Final = frozenset([*SUBSCRIBING, b"MONITOR"])
 
 _INVALIDATION: Final = b">2\r\n$10\r\ninvalidate\r\n"
@@ -147,17 +148,26 @@ class Conversation:
         is_busy = self._inbox.frames or self._reader or self._connecting or self.driver.has_work
         return not (is_busy or self.is_listening) and self._timeout > DIRECT_SECONDS
 
-    async def read_directly(self, decodes: bool) -> Any:
-        """Return the next reply on the direct path. After `INCOMPLETE`, `read` goes on."""
+    def receive_directly(self, data: bytes | None, decodes: bool) -> bool:
+        """Take what has arrived for those commands, and tell whether to wait for more."""
         direct = self.direct
-        if direct is not None and direct.commands and self._unanswered is not None:
-            try:
-                if await receive_directly(direct, self.driver, self._inbox, len(self._unanswered), decodes):
+        if not data or direct is None or self._unanswered is None:
+            return False
+        direct.received.append(data)
+        return (
+            self._inbox.parse(data, len(self._unanswered), decodes)
+            and monotonic() < direct.used_at + DIRECT_SECONDS
+        )
+
+    def next_directly(self, decodes: bool) -> Any:
+        """Return the next reply, if all have succeeded in time. After `INCOMPLETE`, `read` goes on."""
+        inbox = self._inbox
+        if inbox.is_whole:
+            with self.driver.lock:
+                if self.direct is not None and (source := self.direct.succeed(monotonic())):
                     self._unanswered = None
-            except BaseException:
-                await self.end("a call was interrupted")
-                raise
-        return self._inbox.take_ready(decodes)
+                    return inbox.accept(source)
+        return inbox.take_ready(decodes)
 
     def leave_direct_path(self) -> None:
         """Return to the core, which takes over the commands in flight."""

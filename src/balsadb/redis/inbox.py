@@ -22,10 +22,12 @@ class Inbox:
         """Replies and messages from the core."""
         self.ready: deque[Any] = deque()
         """The unread replies from the direct path."""
+        self.is_whole = False
+        """True if all input of `parse` is its replies, and none of them an error."""
         self._decodes = True  # whether their strings are decoded, if the connection has an encoding
         self._make_reader = make_reader
-        self._reader: Reader | None = None  # None while it may hold input that nobody will finish
-        self._parsing: Reader | None = None  # that reader, meanwhile
+        self._reader: Reader | None = None
+        self._is_parsing = False
         self._parsed: deque[Any] = deque()
         self._source = b""  # the bytes of `ready`
 
@@ -36,32 +38,33 @@ class Inbox:
         self._reader = reader
         return reply
 
-    def parse(self, data: bytes, count: int, decodes: bool) -> bool | None:
-        """Add input, and tell whether all of it is `count` replies and no error; None if more must come."""
-        reader = self._parsing
+    def parse(self, data: bytes, count: int, decodes: bool) -> bool:
+        """Add input that is to be `count` replies, and tell whether more must come."""
+        reader = self._reader
         if reader is None:
-            reader = self._parsing = self._reader or self._make_reader()
-            self._reader = None
-            self._decodes = decodes
+            reader = self._reader = self._make_reader()
+        self._is_parsing = True
+        self._decodes = decodes
         parsed = self._parsed
         try:
             reader.feed(data)
-            for _ in range(count - len(parsed)):
+            while len(parsed) < count:
                 reply = reader.gets(decodes)
-                if reply is INCOMPLETE:
-                    return None
-                if isinstance(reply, Exception):
-                    return False
+                if reply is INCOMPLETE or isinstance(reply, Exception):
+                    return reply is INCOMPLETE
                 parsed.append(reply)
         except ProtocolError, UnicodeDecodeError:
             return False
-        return not reader.has_data()
+        self.is_whole = not reader.has_data()
+        return False
 
-    def accept(self, source: bytes) -> None:
-        """Make the parsed replies ready. `source` is their bytes."""
-        self.ready, self._parsed = self._parsed, self.ready
-        self._reader, self._parsing = self._parsing, None
-        self._source = source
+    def accept(self, source: bytes) -> Any:
+        """Return the first of the parsed replies, and make the others ready. `source` is the bytes of all."""
+        self.is_whole = self._is_parsing = False
+        reply = self._parsed.popleft()
+        if self._parsed:
+            self.ready, self._parsed, self._source = self._parsed, self.ready, source
+        return reply
 
     def take_ready(self, decodes: bool) -> Any:
         """Return the oldest of `ready`; `INCOMPLETE` if there is none, or it must be parsed again."""
@@ -73,7 +76,9 @@ class Inbox:
 
     def leave_direct_path(self) -> None:
         """Drop what is parsed in part, and turn `ready` into `frames`."""
-        self._parsing = None
+        if self._is_parsing:
+            self._reader = None
+        self.is_whole = self._is_parsing = False
         self._parsed.clear()
         if self.ready:
             self.frames += map(as_received, ReplyFramer().feed(self._source)[-len(self.ready) :])

@@ -36,7 +36,7 @@ CONFIRMATION_BUGS = (
         (f"{NODE}.offer", "peer.votes and ", ""),
         (f"{NODE}.offer", "key=lambda peer: peer.spared", "key=lambda peer: peer.votes"),
         focus={**CONFIRMED_READS, "changes": 120.0, "pauses": 0.0},
-        first=31,
+        first=58,
     ),
     mutant(
         "the leader's reply does not wait for the followers",

@@ -278,11 +278,12 @@ class DirectClient(ClerkClient):
         has_failed = any(isinstance(reply, ErrorReply) for reply in replies)
         if path.header and path.followers.awaited and not has_failed:
             return True
-        if has_failed or (len(replies) >= ends[-1] and not (is_whole and path.is_confirmed)):
+        if len(replies) < ends[-1] and not has_failed:
+            return True
+        if has_failed or not (is_whole and path.succeed(self._now())):
             self._leave_path()
             self._sockets.wake()
-        elif is_whole:
-            path.succeeded(self._now())
+        else:
             self.answered_directly += 1
             self._direct = []
             for call, end in zip(direct, ends, strict=True):

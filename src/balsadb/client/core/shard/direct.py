@@ -24,7 +24,7 @@ class DirectPath:
     """Lets a frontend send a command or a short pipeline, and parse the replies itself.
 
     It handles only success. The router knows nothing of the commands in flight, so the frontend must call
-    `end` before it uses the router in any other way. It passes no reply on before `succeeded`.
+    `end` before it uses the router in any other way. It passes no reply on before `succeed`.
     """
 
     def __init__(self, context: Context, client: ShardClient, connection: Connection) -> None:
@@ -55,7 +55,8 @@ class DirectPath:
         """Return the bytes to write, which count as sent; none if the commands must be submitted instead."""
         cursor = self._cursor
         cluster = cursor.cluster
-        if self.commands or now >= self._until or not _may_go_together(commands):
+        fits = commands[0].size <= BYTES_MAX if len(commands) == 1 else _may_go_together(commands)
+        if self.commands or now >= self._until or not fits:
             return b""
         if cluster.version != self._version or cluster.silent is not self._silent:
             return b""
@@ -91,13 +92,13 @@ class DirectPath:
         self.commands = commands
         return data
 
-    @property
-    def is_confirmed(self) -> bool:
-        """Tell whether the replies count, if they are successes."""
-        return not self.header or self.followers.has_confirmed
+    def succeed(self, now: float) -> bytes:
+        """Note that `received` is exactly the commands' replies, and that none is an error. Return it.
 
-    def succeeded(self, now: float) -> bytes:
-        """Note that `received` is exactly the commands' replies, and that none is an error. Return it."""
+        Return nothing if it is a read that the followers have not confirmed. Then `end` is due.
+        """
+        if self.header and not self.followers.has_confirmed:
+            return b""
         data = b"".join(self.received)
         self.commands = []
         self.received = []
