@@ -67,7 +67,7 @@ def find_settings(url: str | None, arguments: Mapping[str, Any]) -> dict[str, An
     arguments, gives the same result.
     """
     start, query = split_query(url or "")
-    options = parse_url(f"redis://?{query}")
+    options = _read_query(query)
     if "ssl" in options:
         raise UsageError("ssl is no option of a URL; one with TLS begins with balsadbs://")
     given = {**arguments, **options}
@@ -121,9 +121,14 @@ def _read_arguments(given: Mapping[str, Any]) -> Said:
     )
 
 
+def _read_query(query: str) -> dict[str, Any]:
+    options: dict[str, Any] = parse_url(f"redis://?{query}") if query else {}
+    return options
+
+
 def _inherited(target: Target) -> dict[str, Any]:
     """Return the options of a URL in BALSADB_SERVERS."""
-    options: dict[str, Any] = parse_url(f"redis://?{target.options}")
+    options = _read_query(target.options)
     for name in options:
         if name in _RESOLVED or name.startswith("ssl_"):
             raise UsageError(f"{SERVERS_VARIABLE}: its URL can't have the option {name}")
