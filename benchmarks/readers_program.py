@@ -1,4 +1,4 @@
-"""The program that `readers.py` measures. A turn names a client, a URL and the number of readers."""
+"""The program that `readers.py` measures. A turn names a client, a URL, the readers and any victim."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import os
 import signal
 import sys
 from concurrent.futures import ProcessPoolExecutor
-from functools import cache
+from functools import cache, partial
 from pkgutil import resolve_name
 from typing import Any
 
@@ -55,32 +55,42 @@ def _check(value: object) -> None:
         sys.exit(f"a GET has returned {value!r:.200}")
 
 
-def _read(client: str, url: str) -> None:
+def _read(client: str, url: str, reads: int) -> None:
     connection = _connect(client, url, os.getpid())
-    for _ in range(READS):
+    for _ in range(reads):
         _check(connection.get(KEY))
 
 
-async def _read_in_tasks(client: str, url: str, readers: int) -> None:
+async def _read_in_tasks(client: str, url: str, readers: int, reads: int) -> None:
     async def read() -> None:
-        for _ in range(READS):
+        for _ in range(reads):
             _check(await connection.get(KEY))
 
     connection = _connect(client, url, os.getpid())
     await asyncio.gather(*[read() for _ in range(readers)])
 
 
-def choose(client: str, url: str, count: str) -> Work:
-    """Return a step in which each reader makes `READS` reads."""
-    readers = int(count)
-    _store(url)
+def _step(client: str, url: str, readers: int, reads: int) -> None:
     if client in ("Clerk", "balsadb.redis.asyncio"):
-        return Work(lambda: _loop.run_until_complete(_read_in_tasks(client, url, readers)), readers * READS)
-    if readers == 1:
-        return Work(lambda: _read(client, url), READS)
-    return Work(
-        lambda: list(_processes(readers).map(_read, [client] * readers, [url] * readers)), readers * READS
-    )
+        _loop.run_until_complete(_read_in_tasks(client, url, readers, reads))
+    elif readers == 1:
+        _read(client, url, reads)
+    else:
+        list(_processes(readers).map(_read, [client] * readers, [url] * readers, [reads] * readers))
+
+
+def choose(client: str, url: str, count: str, victim: str = "") -> Work:
+    """Return a step in which each reader makes `READS` reads, or one after the process `victim` is killed."""
+    step = partial(_step, client, url, int(count))
+    _store(url)
+    if not victim:
+        return Work(partial(step, READS), int(count) * READS)
+
+    def kill() -> None:
+        step(READS)
+        os.kill(int(victim), signal.SIGKILL)
+
+    return Work(partial(step, 1), prepare=kill)
 
 
 if __name__ == "__main__":

@@ -193,7 +193,7 @@ def test_the_programs_own_login_code_does_not_run_for_a_follower(secured):
 
 
 def test_a_pool_needs_few_more_connections(cluster):
-    threads = 4 * USERS_MAX
+    threads = 3 * USERS_MAX
     with balsadb.redis.from_url(f"balsadb://{','.join(cluster.servers)}/0") as r:
         connections = [r.connection_pool.make_connection() for _ in range(threads)]
 

@@ -100,3 +100,19 @@ def test_a_finalizer_may_use_a_client_that_is_collected_with_it(url):
     del holder
     gc.collect()
     assert replies == [2]
+
+
+def test_reads_that_share_a_timer_end_at_their_own_deadlines():
+    async def main():
+        loop = asyncio.get_running_loop()
+        reader = asyncio.StreamReader()
+        carrier = AsyncCarrier(SimpleNamespace(_reader=reader))
+        for first, second in (0.01, 0.05), (0.05, 0.05), (0.1, 0.01), (0.01, 0.3):
+            reader.feed_data(b"x")
+            assert await carrier.read(first) == b"x"
+            began = loop.time()
+            async with asyncio.timeout(30):
+                assert await carrier.read(second) is None
+            assert loop.time() - began >= 0.99 * second
+
+    asyncio.run(main())

@@ -133,6 +133,7 @@ def test_ipv6_addresses_are_bracketed():
         ({"listen": "\r\n"}, "--listen must be a text"),
         ({"insecure": "perhaps"}, "--insecure: 'perhaps' is neither true nor false"),
         ({"cache_bytes": "1MiB"}, "--cache-bytes must be at least 16MiB"),
+        ({"cache_bytes": 0}, "--cache-bytes must be at least 16MiB"),
         ({"snapshot_log_bytes": "lots"}, "--snapshot-log-bytes: 'lots' is not a size"),
         ({"max_clients": 0}, "--max-clients: 0 is not a number from 1 to 1,000,000"),
         ({"max_clients_per_address": -1}, "--max-clients-per-address: -1 is not a number from 0"),

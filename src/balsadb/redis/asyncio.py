@@ -66,24 +66,24 @@ class AsyncFailOver(FailOver):
         """Send a command; `read_response` returns its reply."""
         if self._is_handshake(args):
             await super().send_command(*args, **options)
-        else:
-            await self._send([self._split(args)])
+        elif not self._send_directly(commands := [self._split(args)]):
+            await self._conversation.send(commands)
 
     async def send_packed_command(self, command: Any, check_health: bool = True) -> None:
         """Send commands packed by `pack_commands`."""
-        if isinstance(command, Packed):
-            await self._send(command)
-        else:
+        if not isinstance(command, Packed):
             await super().send_packed_command(command, check_health=False)
+        elif not self._send_directly(command):
+            await self._conversation.send(command)
 
-    async def _send(self, commands: list[list[bytes]]) -> None:
-        conversation = self._conversation
-        if data := conversation.begin_directly(commands):
-            self._write(memoryview(data), 0)
-            if (direct := conversation.direct) is not None and direct.header:
-                ask_followers(direct.followers, conversation.driver)
-        else:
-            await conversation.send(commands)
+    def _send_directly(self, commands: list[list[bytes]]) -> bool:
+        conversation = self._own_conversation
+        if not (data := conversation.begin_directly(commands)):
+            return False
+        self._write(memoryview(data), 0)
+        if (direct := conversation.direct) is not None and direct.header:
+            ask_followers(direct.followers, conversation.driver)
+        return True
 
     async def can_read(self, timeout: float = 0) -> bool:  # noqa: ASYNC109
         """Tell whether a reply or message is there. A pool asks that before it lends a connection."""
@@ -104,30 +104,26 @@ class AsyncFailOver(FailOver):
         if self._is_busy:
             return await super().read_response(disable_decoding, *args, **options)
         timeout = args[0] if args else options.get("timeout")
-        if timeout is None:
-            reply = await self._read_directly(not disable_decoding)
-            if reply is not INCOMPLETE:
-                return reply
-        subscriber = options.get("disconnect_on_error") is False
-        reply = await self._conversation.read(timeout, subscriber, disable_decoding)
-        return await handler(reply) if (handler := self._push_handler(reply)) else reply
-
-    async def _read_directly(self, decodes: bool) -> Any:
         conversation = self._conversation
-        direct = conversation.direct
-        if direct is not None and direct.commands:
-            driver = conversation.driver
+        if timeout is None and (direct := conversation.direct) is not None:
+            read = conversation.driver.main.read
             try:
-                while conversation.receive_directly(await driver.main.read(DIRECT_SECONDS), decodes):
+                while direct.commands and conversation.receive_directly(
+                    await read(DIRECT_SECONDS), not disable_decoding
+                ):
                     pass
-                if direct.header:
-                    await await_followers(direct.followers, driver)
+                if direct.header and direct.commands:
+                    await await_followers(direct.followers, conversation.driver)
             except OSError:
                 pass  # the stream raises it again
             except BaseException:
                 await conversation.end("a call was interrupted")
                 raise
-        return conversation.next_directly(decodes)
+            if (reply := conversation.next_directly(not disable_decoding)) is not INCOMPLETE:
+                return reply
+        subscriber = options.get("disconnect_on_error") is False
+        reply = await self._conversation.read(timeout, subscriber, disable_decoding)
+        return await handler(reply) if (handler := self._push_handler(reply)) else reply
 
     # ------------------------------------------------------------------ for the carrier
 

@@ -24,6 +24,7 @@ from balsadb.redis.interruptions import pass_on_interruption
 READ_BYTES: Final = 64 * 1024
 WRITE_SECONDS: Final = 0.05
 """How long a write may block before heartbeats are read. They tell a busy server from a vanished one."""
+SHARED_SECONDS_MAX: Final = 0.1
 NOT_READY: Final = BlockingIOError, TimeoutError, ssl.SSLWantReadError, ssl.SSLWantWriteError
 
 _EMPTY: Final = memoryview(b"")
@@ -176,6 +177,10 @@ class AsyncCarrier(Carrier):
 
     _ahead: bytes | None = None
     """What `find_readable` has read. It is kept here, since the caller may be cancelled."""
+    _reading: tuple[asyncio.Timeout, float] | None = None
+    """A read whose deadline `_check` is to set."""
+    _checking: asyncio.AbstractEventLoop | None = None
+    _checks_at = 0.0
 
     def forget(self) -> None:
         """Also drop what was read ahead."""
@@ -188,11 +193,33 @@ class AsyncCarrier(Carrier):
         self._ahead = None
         if data is None:
             try:
-                async with asyncio.timeout(seconds):
+                async with asyncio.timeout(None) as timeout:
+                    self._limit(timeout, seconds)
                     data = await self._endpoint._reader.read(READ_BYTES)
             except TimeoutError:
                 return None
+            finally:
+                self._reading = None
         return data
+
+    def _limit(self, timeout: asyncio.Timeout, seconds: float) -> None:
+        """Set the limit of a read. Short reads in a row share a timer, since most end long before it."""
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + seconds
+        if not 0 < seconds <= SHARED_SECONDS_MAX or deadline < self._checks_at:
+            timeout.reschedule(deadline)
+            return
+        self._reading = timeout, deadline
+        if self._checking is not loop:
+            self._checking, self._checks_at = loop, deadline
+            loop.call_at(deadline, self._check)
+
+    def _check(self) -> None:
+        self._checking = None
+        if self._reading is not None:
+            timeout, deadline = self._reading
+            self._reading = None
+            timeout.reschedule(deadline)
 
     @classmethod
     async def find_readable(cls, carriers: Sequence[Self], seconds: float) -> Sequence[Self]:

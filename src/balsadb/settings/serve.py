@@ -6,6 +6,7 @@ from typing import Annotated
 
 import msgspec
 
+from balsadb.errors import UsageError
 from balsadb.settings.setting import Setting, choice, number, settings_of
 from balsadb.settings.values import (
     NODE_ID_MAX,
@@ -39,6 +40,13 @@ NUMBER_MAX = 2**62
 
 CACHE_BYTES_MIN = 16 * MIB
 """Lower bound of `--cache-bytes`. With less, even a small data set would be read from disk constantly."""
+
+
+def _parse_cache_bytes(value: object, name: str) -> int:
+    size = parse_size(value, name)
+    if size < CACHE_BYTES_MIN:
+        raise UsageError(f"--cache-bytes must be at least {CACHE_BYTES_MIN // MIB}MiB")
+    return size
 
 
 class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -166,7 +174,7 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         Setting(
             "SIZE",
             "Memory for data that is also on disk.  [default: a quarter of the budget, from 256MiB to 1GiB]",
-            parse_size,
+            _parse_cache_bytes,
         ),
     ] = 0
     """The total of the record cache, the existence filter and RocksDB's block cache; 0 for the default."""

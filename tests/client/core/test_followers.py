@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.client.core.call import ClerkOptions, Close, Connect, Send
 from balsadb.client.core.cluster.cluster_map import ClusterMap
-from balsadb.client.core.cluster.follower_use import USERS_MAX
+from balsadb.client.core.cluster.follower_use import REFUSALS_MAX, USERS_MAX
 from balsadb.client.core.router import Router
 from balsadb.client.core.shard.followers import (
     ATTEMPTS_MAX,
@@ -210,6 +210,14 @@ def test_few_clients_of_a_process_connect_to_followers():
     assert len(Scene(cluster=cluster).open) == 2
 
 
+def test_none_asks_them_while_many_more_read_too():
+    cluster = ClusterMap()
+    scenes = [Scene(cluster=cluster) for _ in range(USERS_MAX + REFUSALS_MAX + 1)]
+    assert scenes[0].reads_plainly()
+    scenes[0].wait(2)
+    assert not scenes[0].reads_plainly()
+
+
 def test_nor_do_more_once_those_are_idle_until_they_have_closed_their_connections():
     cluster = ClusterMap()
     scenes = [Scene(cluster=cluster) for _ in range(USERS_MAX)]
@@ -218,6 +226,7 @@ def test_nor_do_more_once_those_are_idle_until_they_have_closed_their_connection
     assert late.reads_plainly()
     assert list(late.open) == ["a"]
     scenes[0].wait(scenes[0].core.wake_at() - scenes[0].now)
+    late.wait(2)
     assert late.reads_plainly()
     assert (list(scenes[0].open), list(late.open)) == (["a"], ["a", "b"])
 

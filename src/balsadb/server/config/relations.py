@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from balsadb.errors import UsageError
 from balsadb.kv.protocol.shard_map import HOME
-from balsadb.settings.serve import CACHE_BYTES_MIN, MIB, ServeConfig
+from balsadb.settings.serve import MIB, ServeConfig
 from balsadb.settings.values import AUTO, CLUSTER_MEMBERS_MAX, flag
 from balsadb.util.address import parse_address
 
@@ -52,8 +52,6 @@ def check_relations(config: ServeConfig) -> None:
     _check_certificates(config)
     if config.snapshot_log_bytes < SNAPSHOT_LOG_BYTES_MIN:
         raise UsageError(f"--snapshot-log-bytes must be at least {SNAPSHOT_LOG_BYTES_MIN // MIB}MiB")
-    if config.fixed_cache_bytes < CACHE_BYTES_MIN:
-        raise UsageError(f"--cache-bytes must be at least {CACHE_BYTES_MIN // MIB}MiB")
     if config.memory_bytes and config.memory_bytes < MEMORY_BYTES_MIN:
         raise UsageError(f"--memory-bytes must be at least {MEMORY_BYTES_MIN // MIB}MiB")
     if config.shards:

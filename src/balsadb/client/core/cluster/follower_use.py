@@ -8,6 +8,8 @@ from weakref import WeakValueDictionary
 
 USERS_MAX: Final = 4
 """So many clients may have connections to followers."""
+REFUSALS_MAX: Final = 8
+"""If more want some within a backoff, the process is under load, and its reads had better share rounds."""
 DOUBLINGS_MAX: Final = 6
 
 
@@ -21,11 +23,19 @@ class FollowerUse:
         """The ids of the followers that have last failed."""
         self.failures = 0
         """Number of failures in a row."""
+        self._refusals = 0
+        self._count_until = -inf
         self._users: WeakValueDictionary[int, Any] = WeakValueDictionary()
 
-    def admit(self) -> object:
+    def admit(self, now: float, backoff: float) -> object:
         """Return a token that counts its holder as a user until it is dropped; None if there are enough."""
         if len(self._users) >= USERS_MAX:
+            if now >= self._count_until:
+                self._count_until = now + backoff
+                self._refusals = 0
+            self._refusals += 1
+            if self._refusals > REFUSALS_MAX:
+                self.pause(self._count_until)
             return None
         token: set[None] = set()  # a compiled class can't be referenced weakly
         self._users[id(token)] = token

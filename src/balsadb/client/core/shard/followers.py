@@ -76,6 +76,7 @@ class Followers:
         self._lone_reads = 0
         self._late_reads = 0
         self._token: object = None
+        self._refused_until = -inf
         self._attempts = 0  # at connecting, since followers have last answered
         self._attempted_on = 0  # the number of the leader's connection at that time
 
@@ -132,7 +133,12 @@ class Followers:
         """Tell whether followers should confirm a command that is alone on an idle connection."""
         options = self._context.options
         use = self._cursor.shard.follower_use
-        if now < use.paused_until or command.kind is not _READ or options.read_leases:
+        if (
+            now < use.paused_until
+            or now < self._refused_until
+            or command.kind is not _READ
+            or options.read_leases
+        ):
             return False
         if command.led or command.seconds or command.pin is not None or command.size > READ_BYTES_MAX:
             return False
@@ -145,7 +151,9 @@ class Followers:
             return False
         self._lone_reads += 1
         if self._token is None and self._lone_reads >= options.lone_reads_min:
-            self._token = use.admit()
+            self._token = use.admit(now, options.backoff_max)
+            if self._token is None:
+                self._refused_until = now + options.backoff_max
         self.due_at = inf if self._token is None else now + IDLE_SECONDS
         return self._token is not None
 
