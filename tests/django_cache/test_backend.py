@@ -141,7 +141,13 @@ def test_every_async_method_sends_and_returns_what_its_twin_does(make_cache, url
     cache = make_cache(url)
     sent = []
     split = Connection._split
-    monkeypatch.setattr(Connection, "_split", lambda self, words: sent.append(words) or split(self, words))
+
+    def record(self, words):
+        if not self._is_busy:  # as in the login at a follower
+            sent.append(words)
+        return split(self, words)
+
+    monkeypatch.setattr(Connection, "_split", record)
 
     def outcome(call):
         cache.clear()

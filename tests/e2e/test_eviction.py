@@ -51,6 +51,7 @@ def test_a_database_that_is_larger_than_the_record_cache_keeps_its_size_when_key
         wait_until(lambda: cache.config_get("maxmemory") == {"maxmemory": str(limit)})
         for start in 3 * [*range(0, 10_000, 100)]:
             cache.mset({f"k{number:04}": value for number in range(start, start + 100)})
-        wait_until(lambda: cache.info()["used_memory_db0"] <= limit)
-        assert cache.info()["used_memory_db0"] == 1_000 * cache.dbsize() > 0.9 * limit
+        # The eviction may go on between the two commands.
+        wait_until(lambda: limit >= cache.info()["used_memory_db0"] == 1_000 * cache.dbsize())
+        assert 1_000 * cache.dbsize() > 0.9 * limit
         assert cache.exists("k0000", "k9999") == 1

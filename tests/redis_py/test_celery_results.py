@@ -102,7 +102,7 @@ def test_unread_results_do_not_pile_up_and_a_kept_one_still_arrives(app, monkeyp
         consumer.consume_from(str(number))
         consumer.cancel_for(str(number))
     assert len(consumer._pubsub.channels) <= 10
-    assert len(consumer._pubsub.connection._conversation._inbox) <= 20
+    assert len(consumer._pubsub.connection._conversation._inbox.frames) <= 20
     assert early.get(timeout=PATIENCE_SECONDS) == 7
     assert late.get(timeout=PATIENCE_SECONDS, on_interval=finisher(app, late)) == 7
 

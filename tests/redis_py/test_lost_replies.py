@@ -177,7 +177,7 @@ def test_an_answer_that_is_read_much_later_is_there(r, monkeypatch):
         return connection._sock.recv(65536, socket.MSG_PEEK) if is_readable else b""
 
     # A quick reply is read while sending.
-    wait_until(lambda: connection._conversation._inbox or b"one" in unread(), 300)
+    wait_until(lambda: connection._conversation._inbox.frames or b"one" in unread(), 300)
     for module in failover, sockets:
         monkeypatch.setattr(module, "monotonic", lambda: time.monotonic() + 3600)
     assert connection.read_response() == [b"queue", b"one"]

@@ -24,7 +24,7 @@ from kit.waiting import wait_until
 pytestmark = pytest.mark.slow
 
 SESSION = re.compile(rb"\*\d\r\n\$7\r\nSESSION\r\n\$\d\r\n(OPEN|KEEPALIVE)\r\n(?:\$\d+\r\n\S+\r\n)+")
-TAG = re.compile(rb"\*5\r\n\$16\r\n([0-9a-f]{16})\r\n")
+TAG = re.compile(rb"\*6\r\n\$16\r\n([0-9a-f]{16})\r\n")
 
 
 class Refusing(Relay):

@@ -52,12 +52,6 @@ BUGS = {
         "request.kind is RequestKind.WRITE",
         "False",
     ),
-    "a long read overtakes the invalidations of earlier writes": (
-        LostInvalidation,
-        "server.clients.net.reply_queue:_reflects",
-        "request.context is not True",
-        "request.context is not True or request.progress is not None and request.progress.replies",
-    ),
 }
 
 

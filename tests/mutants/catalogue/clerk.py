@@ -83,8 +83,9 @@ CLERK = (
         100,
         (
             "client.core.router:Router.received",
-            "self._find(number, now)",
-            "self._find(number, now) or self._main.connections.current",
+            "self._connections.get(number)",
+            "self._connections.get(number) "
+            "or (None if number in self._main.followers.links else self._main.connections.current)",
         ),
         focus=LOST_REPLIES,
         first=117,

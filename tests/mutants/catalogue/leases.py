@@ -95,7 +95,11 @@ LEASE_BUGS = (
         "a lease also confirms older reads that wait for a round",
         "R7",
         50,
-        ("replica.reads.read_index:Reads._ask", "not (asked or is_probe)", "not is_probe"),
+        (
+            "replica.reads.read_index:Reads._ask",
+            "len(requests) and not (asked or is_probe)",
+            "len(requests) and not is_probe",
+        ),
         focus=ASKED,
     ),
     mutant(
