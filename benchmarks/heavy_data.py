@@ -63,7 +63,7 @@ class DataSet:
         self.string_bytes = scaled(16 << 20)
         self.lcs_bytes = min(16_000, scaled(16_000))
         self.hyperloglogs = scaled(500)
-        self.document_items = scaled(250_000)  # 24 MB
+        self.document_items = scaled(220_000)  # 24 MB, and close to the most values that a document may have
         self.orders = scaled(5000)
         self.passages = scaled(20_000)
         self.vectors = scaled(25_000)  # 305 MiB
@@ -116,7 +116,7 @@ class DataSet:
     def write_documents(self) -> Iterator[Argv]:
         """Yield one large JSON document, and many small ones with an index."""
         items = [
-            {"id": n, "name": f"item {n:024}", "price": n % 1000 + 0.5, "tags": [WORDS[n % 100], "stocked"]}
+            {"id": n, "name": f"item {n:037}", "price": n % 1000 + 0.5, "tags": [WORDS[n % 100], "stocked"]}
             for n in range(self.document_items)
         ]
         document = json.dumps({"title": "catalogue", "items": items}, separators=(",", ":"))
