@@ -138,12 +138,13 @@ docs: $(TEST)
 # Random simulated clusters. SEED=n sets the first seed, to repeat a run. PROXY=1 runs only the proxy,
 # LEASES=1 turns read leases on in every run, SPLITS=1 splits a database off, and SPREADS=1 spreads one.
 # SEARCHES=1 compares searches with a model. OUTAGES=1 runs long outages, foreign clusters and restores.
-# LOSSES=1 abandons a lost shard. CONFIRMED=1 lets clients confirm reads. LENGTH=n makes each run n times as long.
+# LOSSES=1 abandons a lost shard. CONFIRMED=1 lets clients confirm reads. STANDBYS=1 adds standbys.
+# LENGTH=n makes each run n times as long.
 sim: $(READY)
 	$(BIN)/balsadb sim --runs $(or $(RUNS),500) $(if $(SEED),--seed $(SEED)) $(if $(PROXY),--proxy) \
 		$(if $(LEASES),--leases) $(if $(SPLITS),--splits) $(if $(SPREADS),--spreads) \
 		$(if $(SEARCHES),--searches) $(if $(OUTAGES),--outages) $(if $(LOSSES),--losses) \
-		$(if $(CONFIRMED),--confirmed-reads) $(if $(LENGTH),--length $(LENGTH))
+		$(if $(CONFIRMED),--confirmed-reads) $(if $(STANDBYS),--standbys) $(if $(LENGTH),--length $(LENGTH))
 
 # Mutation tests: plants each bug of the catalogue, which the simulator or a named test must find.
 mutants: $(TEST)

@@ -88,7 +88,7 @@ test-levels: $(TEST)
 # New seeds of each kind of run that `make sim` leaves out, with long histories.
 sim-kinds: $(READY)
 	@RUNS=$(or $(RUNS),100) LENGTH=$(or $(LENGTH),4) $(PYTHON) .ci/run_stages.py build/sim-kinds \
-		$(foreach kind,SPLITS SPREADS LOSSES SEARCHES PROXY OUTAGES CONFIRMED,'sim $(kind)=1')
+		$(foreach kind,SPLITS SPREADS LOSSES SEARCHES PROXY OUTAGES CONFIRMED STANDBYS,'sim $(kind)=1')
 
 # Compares searches with a brute-force model: RUNS new seeds of the simulator, then SECONDS of the fuzzer.
 test-searches: $(TEST)

@@ -73,6 +73,16 @@ class Cluster:
         return set(self.facts.get("promote" if self.has_map else "learners", ()))
 
     @property
+    def standby_lags(self) -> dict[int, int | None]:
+        """By how many milliseconds each standby is behind at most; None if no node knows."""
+        known: dict[int, list[int]] = {node: [] for node in self.facts.get("standbys", ())}
+        for _, facts in self.each():
+            for node, lag_ms in zip(facts.get("standbys", ()), facts.get("standby_lag_ms", ()), strict=False):
+                if node in known and lag_ms >= 0:
+                    known[node].append(lag_ms)
+        return {node: min(lags, default=None) for node, lags in known.items()}
+
+    @property
     def is_home_replaced(self) -> bool:
         """Tell whether a member has stopped serving because another cluster has replaced home."""
         return any(facts.get("unready") == HOME_REPLACED_REASON for _, facts in self.each())

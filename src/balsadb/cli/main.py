@@ -508,6 +508,7 @@ def sim(
     confirmed_reads: Annotated[
         bool, typer.Option("--confirmed-reads", help="Let Clerks confirm lone reads with followers.")
     ] = False,
+    standbys: Annotated[bool, typer.Option("--standbys", help="Add distant standbys.")] = False,
 ) -> None:
     """Run simulated clusters with injected faults, and check their safety and liveness.
 
@@ -538,4 +539,5 @@ def sim(
         length,
         losses,
         confirmed_reads,
+        standbys,
     )

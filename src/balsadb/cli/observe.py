@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from balsadb.cli.answers import Answer, Cluster
+from balsadb.cli.diagnosis.findings import spell_lag
 from balsadb.cli.diagnosis.rules import diagnose
 from balsadb.cli.output import print_json
 from balsadb.cli.shard.listing import spell
@@ -98,6 +99,10 @@ def _describe(groups: Sequence[Cluster]) -> Row:
 def _status_rows(group: Cluster) -> list[Row]:
     """Return a row for each server of a shard."""
     rows = [_status_row(answer) for answer in group.answers]
+    lags = group.standby_lags
+    for row in rows:
+        if (node := row.get("id") or group.node_at(row["address"])) in lags:
+            row["standby_lag_ms"] = lags[node]
     rows += [_status_row(answer) | {"newcomer_of": one.shard} for one, answer in group.newcomers]
     commit = max((row["commit_index"] for row in rows if "commit_index" in row), default=0)
     for row in rows:
@@ -144,10 +149,12 @@ def _cells(row: Row) -> list[Text | str]:
 
     # Wrap strings in `Text`, so that Rich does not interpret a server's reply as markup.
     where = Text(printable(row["address"]))
-    newcomer = f"newcomer of {row['newcomer_of']}" if "newcomer_of" in row else ""
+    special = f"newcomer of {row['newcomer_of']}" if "newcomer_of" in row else ""
+    if "standby_lag_ms" in row:
+        special = f"standby, {spell_lag(row['standby_lag_ms'])}"
     if "error" in row:
-        return ["?", where, Text(printable(": ".join(filter(None, (newcomer, reason(row["error"]))))), "red")]
-    role = Text(printable(newcomer or row.get("role", "?")), "green" if row.get("role") == "leader" else "")
+        return ["?", where, Text(printable(": ".join(filter(None, (special, reason(row["error"]))))), "red")]
+    role = Text(printable(special or row.get("role", "?")), "green" if row.get("role") == "leader" else "")
     if not row["ready"]:
         role.append(" (not ready)", "yellow")
     numbers = (row.get(n, "") for n in ("term", "leader", "commit_index", "applied_index", "lag", "keys"))

@@ -22,6 +22,7 @@ from balsadb.sim.faults import (
     draw_for_searches,
     draw_for_shards,
     draw_for_spreads,
+    draw_for_standbys,
 )
 from balsadb.sim.members import MemberCounts
 from balsadb.sim.runs import Draw, Kind, Outcome, describe, plan_of, run_many, run_seed
@@ -39,6 +40,7 @@ _DRAWS: dict[str, Draw] = {
     "--outages": draw_for_outages,
     "--losses": draw_for_losses,
     "--confirmed-reads": draw_for_confirmed_reads,
+    "--standbys": draw_for_standbys,
 }
 
 REPORTED_MAX = 5
@@ -60,13 +62,13 @@ def sim(
     length: int = 1,
     losses: bool = False,
     confirmed_reads: bool = False,
+    standbys: bool = False,
 ) -> None:
     """Run the simulation with one seed, or with many."""
     if runs is not None and minutes is not None:
         raise UsageError("--runs and --minutes both say how long; give one of them")
-    kinds = dict(
-        zip(_DRAWS, (proxy, leases, splits, spreads, searches, outages, losses, confirmed_reads), strict=True)
-    )
+    flags = proxy, leases, splits, spreads, searches, outages, losses, confirmed_reads, standbys
+    kinds = dict(zip(_DRAWS, flags, strict=True))
     if len(given := [flag for flag, is_given in kinds.items() if is_given]) > 1:
         raise UsageError(f"{given[0]} and {given[1]} both say what to run; give one of them")
     draw = partial(plan_of, draw=_DRAWS[given[0]] if given else None, length=length)

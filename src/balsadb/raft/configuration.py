@@ -21,10 +21,11 @@ _DECODER: Final = Decoder(Configuration)
 def encode_configuration(configuration: Configuration) -> bytes:
     """Encode a configuration as the payload of a MEMBERSHIP entry.
 
-    Without `inherited`, the bytes are those of the releases that don't know that field.
+    Empty fields at the end are left out, so that the bytes are those of the releases that don't know them.
     """
     fields = msgspec.structs.astuple(configuration)
-    return msgspec.msgpack.encode(fields if configuration.inherited else fields[:-1])
+    unused = 0 if configuration.standbys else 1 if configuration.inherited else 2
+    return msgspec.msgpack.encode(fields[: len(fields) - unused])
 
 
 def fingerprint(configuration: Configuration) -> int:
@@ -59,6 +60,8 @@ def change_fault(old: Configuration, new: Configuration) -> str | None:
         return "a removed node id can't come back (rule P5)"
     if not (set(new.promote) <= set(new.learners) and set(new.retire) <= set(new.voters)):
         return "only learners can be promoted, and only voters can retire for them"
+    if not set(new.standbys) <= set(new.learners) - set(new.promote):
+        return "a standby is a learner that is not being promoted (rule M7)"
     if new.outgoing and new.promote:
         return "a joint configuration is finished before the next change begins (rule M2)"
     if not set(old.removed) <= set(new.removed):

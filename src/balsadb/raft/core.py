@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from random import Random
+from typing import Final
 
 from balsadb.errors import InvariantError
 from balsadb.raft.clock import HeardTime
@@ -22,6 +23,9 @@ from balsadb.raft.roles import Candidate, Follower, Leader, PreCandidate
 from balsadb.raft.types import NO_NODE, Configuration, Entry, EntryKind, Index, Millis, NodeId, Term
 
 type RoleState = Follower | PreCandidate | Candidate | Leader
+
+STANDBY_TIMEOUTS: Final = 4
+"""A standby, and a node that expects its answer, wait this many election timeouts longer (rule M7)."""
 
 
 class Core:
@@ -110,7 +114,10 @@ class Core:
         # A starting node knows no leader, so it campaigns after about half an election timeout (rule M3).
         # That is long enough to get a heartbeat from a live leader, or to be rejected by peers that have
         # formed a new cluster without this node after losing their majority (rule M4).
+        # A standby that has taken over is far away, so its rejection takes longer (rule M7).
         patience = options.election_ticks // 2 + self.short_ticks()
+        if self.configurations.current.standbys:
+            patience += STANDBY_TIMEOUTS * options.election_ticks
         self.state: RoleState = Follower(NO_NODE, self.log.commit_index, patience, options.election_ticks)
         self.adopt_configuration()
 

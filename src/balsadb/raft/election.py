@@ -10,7 +10,7 @@ term, and a node with a shorter log but a higher term, could reject each other f
 from __future__ import annotations
 
 from balsadb.raft import replication
-from balsadb.raft.core import Core
+from balsadb.raft.core import STANDBY_TIMEOUTS, Core
 from balsadb.raft.messages import VoteRequest, VoteResponse
 from balsadb.raft.quorum import is_quorum_of
 from balsadb.raft.roles import Candidate, Follower, Leader, PreCandidate
@@ -27,7 +27,10 @@ def tick(core: Core, state: Follower | PreCandidate | Candidate) -> None:
         return
     if core.may_campaign():
         campaign(core, state.hurry_until)
-    else:
+    elif (
+        core.id not in core.configuration.standbys
+        or state.elapsed >= state.deadline + STANDBY_TIMEOUTS * core.options.election_ticks
+    ):
         state.elapsed = 0
         if isinstance(state, Follower) and state.leader != NO_NODE:
             become_follower(core, core.term, NO_NODE)

@@ -61,7 +61,8 @@ def planned(old: Configuration, add: Sequence[Member], remove: Collection[NodeId
 
     A change that only removes voters enters joint consensus at once. New nodes first catch up as learners.
     Meanwhile, a second request may cancel their addition by removing them, or turn it into a replacement by
-    adding the same nodes and removing voters. Raises Denial if the change can't start.
+    adding the same nodes and removing voters. Adding a standby promotes it. Raises Denial if the change can't
+    start.
     """
     _check_names(old, add, remove)
     named = {member.id for member in add}
@@ -81,6 +82,7 @@ def planned(old: Configuration, add: Sequence[Member], remove: Collection[NodeId
         members=_members([m for m in old.members if m.id not in learners], add),
         promote=_sorted({*old.promote, *entering} - learners),
         retire=_sorted({*old.retire, *retiring}),
+        standbys=_sorted(set(old.standbys) - entering - learners),
     )
     if set(stay.retire) == set(stay.voters) and not stay.promote:
         raise Denial(ChangeStatus.REFUSED, "the last voter can't be removed")
@@ -91,13 +93,30 @@ def planned(old: Configuration, add: Sequence[Member], remove: Collection[NodeId
     return joint(stay) if retiring else replace(stay, retire=())
 
 
+def with_standbys(old: Configuration, add: Sequence[Member]) -> Configuration:
+    """Return the configuration that has these standbys, or `old` itself if it does. Raises Denial."""
+    _check_names(old, add, ())
+    new = {member.id for member in add} - set(old.standbys)
+    if not new:
+        return old
+    if known := new.intersection(old.everyone()):
+        reason = f"{_shown(known)} votes or is about to; remove it, and let it join again as a standby"
+        raise Denial(ChangeStatus.REFUSED, reason)
+    return replace(
+        old,
+        learners=_sorted({*old.learners, *new}),
+        members=_members(old.members, add),
+        standbys=_sorted({*old.standbys, *new}),
+    )
+
+
 def _check_names(old: Configuration, add: Sequence[Member], remove: Collection[NodeId]) -> None:
     addresses = {member.peer_address: member.id for member in old.members}
     for member in add:
         there = old.member(member.id)
         if member.id in old.removed:
             reason = f"node {member.id} was removed once, and an id never comes back; choose a new one"
-        elif member.id in old.learners and member.id not in old.promote:
+        elif member.id in old.learners and member.id not in (*old.promote, *old.standbys):
             reason = f"node {member.id} waits to become a member of a new shard"
         elif there is not None and there.peer_address != member.peer_address:
             reason = f"node {member.id} is a member already, with the peer address {there.peer_address}"
@@ -188,7 +207,8 @@ def _begin(core: Core, message: ChangeRequest) -> None:
     old = core.configuration
     if old.outgoing:
         raise Denial(ChangeStatus.LATER, "another change is being finished; one change at a time")
-    new = planned(old, message.add, message.remove)
+    add = message.add
+    new = with_standbys(old, add) if message.as_standbys else planned(old, add, message.remove)
     if new is old:
         return
     future = new if new.outgoing or not new.promote else joint(new)

@@ -205,6 +205,8 @@ class ChangeRequest(Addressed, frozen=True, tag=15):
     transfer: bool = False
     """True for a leadership transfer to `successor`; a `successor` of 0 means the most up-to-date voter."""
     successor: Number = 0
+    as_standbys: bool = False
+    """True if the nodes in `add` are to stay learners."""
 
 
 class ChangeResponse(Addressed, frozen=True, tag=16):

@@ -333,6 +333,7 @@ class Node:
         *,
         transfer: bool = False,
         successor: NodeId = NO_NODE,
+        as_standbys: bool = False,
     ) -> bool:
         """Ask the leader for a membership change or a leadership transfer; `number` identifies the request.
 
@@ -344,9 +345,8 @@ class Node:
         leader = core.state.leader
         if leader == NO_NODE:
             return False
-        message = ChangeRequest(
-            core.id, leader, core.term, number, based_on, tuple(add), tuple(remove), transfer, successor
-        )
+        change = tuple(add), tuple(remove), transfer, successor, as_standbys
+        message = ChangeRequest(core.id, leader, core.term, number, based_on, *change)
         if leader == core.id:
             membership.handle_request(core, message)
         else:

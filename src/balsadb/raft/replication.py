@@ -192,9 +192,9 @@ def flush(core: Core, leader: Leader) -> None:
     last, commit, round_ = log.last_index, log.commit_index, leader.round
     # Followers with the same next index share one tuple of entries.
     shared: dict[Index, tuple[tuple[bytes, ...], int]] = {}
-    to_spared = to_spared or last >= leader.race_index
+    races = last >= leader.race_index
     for peer in leader.peers:
-        if peer.spared and not to_spared and peer.id not in leader.notify:
+        if peer.spared and not (to_spared or (races and peer.votes) or peer.id in leader.notify):
             continue
         if peer.next <= last or (peer.pace is Pace.PROBE and not peer.probe_sent):
             _send_appends(core, leader, peer, shared)

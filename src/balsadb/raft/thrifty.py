@@ -17,7 +17,7 @@ all followers.
 
 A follower that dies or slows down thus delays commits by two ticks, until a spared one replaces it. Safety is
 unaffected: a commit still needs a majority. A follower is not spared while its own clients wait for it, while
-it is being probed, or during a leadership transfer.
+it is being probed, or during a leadership transfer. A standby takes part in no race, and stays spared.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def tick(core: Core, leader: Leader) -> None:
 def begin_race(core: Core, leader: Leader) -> None:
     """Send to all followers without delay, to see which acknowledge the next entry or read round first."""
     for peer in leader.peers:
-        peer.spared = False
+        peer.spared = peer.id in core.configuration.standbys and peer.pace is Pace.REPLICATE
     leader.race_index, leader.race_round = core.log.last_index + 1, leader.round + 1
 
 
@@ -59,7 +59,7 @@ def end_race(core: Core, leader: Leader) -> None:
     """Mark the followers that lack committed entries on disk as slow, and send to them once per tick."""
     leader.race_index = NUMBER_MAX
     for peer in leader.peers:
-        peer.slow = peer.match < core.log.commit_index
+        peer.slow = peer.match < core.log.commit_index and peer.id not in core.configuration.standbys
     slow = [peer for peer in leader.peers if peer.slow]
     if slow or core.log.durable_index >= core.log.commit_index:
         _spare(core, leader, slow)
@@ -89,7 +89,8 @@ def _spare(core: Core, leader: Leader, peers: Sequence[Progress]) -> None:
         return
     for peer in leader.peers:
         idle = core.now - peer.needed > NEEDED_TICKS and not peer.waits
-        peer.spared = peer in peers and peer.pace is Pace.REPLICATE and idle
+        is_wanted = (peer in peers and idle) or peer.id in core.configuration.standbys
+        peer.spared = is_wanted and peer.pace is Pace.REPLICATE
 
 
 def note_need(core: Core, leader: Leader, follower: NodeId) -> None:
@@ -98,6 +99,6 @@ def note_need(core: Core, leader: Leader, follower: NodeId) -> None:
     if peer is None:
         return  # the sender is not a member yet, or no longer one
     peer.needed = core.now
-    if peer.spared:
+    if peer.spared and follower not in core.configuration.standbys:
         peer.spared = False
         leader.dirty = True

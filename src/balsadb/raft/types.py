@@ -110,6 +110,8 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
     """Ids that this cluster had before each recovery from a lost majority, the oldest first (rule M4)."""
     inherited: tuple[bytes, ...] = ()
     """Ids of the ancestors that it began with, from a backup or a parent shard. Those may still run."""
+    standbys: tuple[NodeId, ...] = ()
+    """Learners that stay learners, and that nothing waits for (rule M7)."""
 
     @property
     def changing(self) -> bool:

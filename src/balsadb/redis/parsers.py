@@ -67,7 +67,8 @@ def make_reader(
         return _PythonReader(parse_error, encoding, errors)
     import hiredis
 
-    return hiredis.Reader(ProtocolError, parse_error, encoding, errors, INCOMPLETE)
+    reader: Reader = hiredis.Reader(ProtocolError, parse_error, encoding, errors, INCOMPLETE)
+    return reader
 
 
 def read_frame(reader: Reader, frame: bytes, decodes: bool) -> Any:

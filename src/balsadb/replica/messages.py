@@ -51,6 +51,8 @@ class ApplyReport(Addressed, frozen=True, tag=17, kw_only=True):
     """True if the sender's unapplied entries take so much of its disk that new writes should wait."""
     is_idle: bool = False
     """True if the sender has answered no client lately (`replica/writes/pacer.py`)."""
+    complete_ms: Number = 0
+    """A standby has on its disk all writes that were acknowledged before this log time (rule M7)."""
 
 
 type ChannelCount = tuple[

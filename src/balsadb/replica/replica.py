@@ -443,6 +443,8 @@ class Replica:
         """Do the periodic work that reads the state."""
         self._own_entries.tick()
         self._evictor.has_ticked = True
+        if self.node.id in self.configuration.standbys:
+            self.repair.reports.standbys.tick(self.stale_ms(now_ms))
         self._intake.follow_disks()
         self.node.use_leases(self.machine.state.settings.read_leases)
         if self.node.role is Role.LEADER:

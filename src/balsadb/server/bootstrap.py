@@ -9,7 +9,7 @@
 The last row can't found a second cluster: an initial member votes only after all the others have confirmed
 that they never knew another directory for its id (rule W5). If the peers turn out to have a cluster that
 refuses the directory, or has removed its id, the node sets the directory aside and starts empty. A node with
-`--shard` is never an initial member; it waits for its cluster, or for `balsadb shard abandon`.
+`--standby` or `--shard` is never an initial member; it waits for its cluster, or for `balsadb shard abandon`.
 """
 
 from __future__ import annotations
@@ -43,6 +43,11 @@ REFUSED_LOOKS: Final = 5
 since the last initial member to connect is in that state for a moment."""
 ADVICE_LOOKS: Final = 10
 """After how many looks at a cluster without a leader the log says what to do. An election is shorter."""
+TAKEN_OVER: Final = (
+    "a standby has taken over, so this node stays out, and keeps its data. To let it join, empty its data "
+    "directory; see docs/standby.md"
+)
+"""As a voter far from the new leader, it would slow the writes, and stop them whenever the link fails."""
 
 
 class Bootstrap:
@@ -87,7 +92,7 @@ class Bootstrap:
                 return replace(config, id=meta.node_id, cluster=cluster)
             self.set_aside("--peers has changed before the cluster began")
         view = await self._discovery.look()
-        if view is None or not view.serves:
+        if (view is None or not view.serves) and not config.standby:
             return config
         await preflight(config, self._files)
         self._trust.reload()
@@ -184,7 +189,9 @@ class Bootstrap:
                 view, replica.configuration.cluster_id or view.cluster_id
             )
             is_removed = replica.removed or (is_ours and node.config.id in view.removed)
-            if view.serves and (is_removed or (is_referred and self._is_newcomer(node))):
+            if not is_ours and not view.voters.isdisjoint(replica.configuration.standbys) and is_removed:
+                self._discovery.tell(TAKEN_OVER)
+            elif view.serves and (is_removed or (is_referred and self._is_newcomer(node))):
                 return f"node {node.config.id} was removed from the cluster"
         return None
 

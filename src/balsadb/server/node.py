@@ -387,6 +387,7 @@ class Node:
             cluster_enabled=self.config.cluster_enabled,
             unix_socket=(self.config.unix_socket or "", self.config.unix_socket_mode),
             matched=raft.matches(),
+            standby_lags=replica.repair.reports.standbys.lags(self._clock.monotonic_ms(), self.wall_ms()),
             commit_index=raft.commit_index,
             applied_index=machine.applied_index,
             first_index=raft.first_index,
@@ -525,6 +526,8 @@ def _tell_start(node: Node, cluster_id: bytes) -> None:
         last_index=log.last_index,
         snapshot_index=node.replica.snapshot_index,
     )
+    if config.standby and node.replica.view.latest_configuration.is_voter(config.id):
+        event_log.caution("this node votes: --standby takes effect only when a node joins")
 
 
 async def _run_schedule(schedule: BackupSchedule, introspection: Introspection, config: ServeConfig) -> None:

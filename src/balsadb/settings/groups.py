@@ -14,7 +14,7 @@ _GROUPS: Final = {
     "Addresses": "peer-listen advertise unix-socket*",
     "Security": "tls-* peer-tls-* *password* dashboard-commands insecure",
     "Clients": "max-clients* client-* request-timeout-ms master-names sentinel-listen cluster-enabled",
-    "Backups and storage": "backup-* maxmemory-* snapshot-* cache-bytes vector-cache-bytes",
+    "Backups and storage": "backup-* standby maxmemory-* snapshot-* cache-bytes vector-cache-bytes",
     "Timing": "election-* heartbeat-* read-leases watchdog-* rejoin-after",
     "Clusters with fixed ids": "id cluster join dial",
     "Shards": "shards shard",

@@ -69,6 +69,10 @@ class ServeConfig(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = ()
     """They have the same ports as this node."""
+    standby: Annotated[
+        bool,
+        Setting("", "Join as a copy that never votes, as at a second site.", parse_truth, bool | None),
+    ] = False
     rejoin_after_ms: Annotated[
         int,
         Setting(

@@ -54,7 +54,7 @@ class Parent:
 
     def _adjust_learners(self, shards: ShardMap, old: Configuration, now_ms: int) -> None:
         coming = [one for one in shards.newcomers if one.id not in old.learners]
-        leaving = set(old.learners) - set(old.promote) - {one.id for one in shards.newcomers}
+        leaving = set(old.learners) - {*old.promote, *old.standbys, *[one.id for one in shards.newcomers]}
         if leaving != self._leaving[0]:
             self._leaving = leaving, now_ms
         if now_ms < self._leaving[1] + FAREWELL_SHARE * self._fence_ms:
@@ -74,8 +74,13 @@ class Parent:
 
 
 def _is_unfit(newcomer: Newcomer, configuration: Configuration) -> bool:
-    """Tell whether a newcomer was removed or is to vote, or another member has its id or its address."""
+    """Tell whether a newcomer was removed or is to vote, or another member has its id or its address.
+
+    A cluster with a standby is not split, since the standby would lack the new shard's data (rule M7).
+    """
     node = newcomer.id
+    if configuration.standbys:
+        return True
     if node in configuration.removed or node in configuration.promote or configuration.is_voter(node):
         return True
     return any(

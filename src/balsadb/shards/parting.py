@@ -17,7 +17,8 @@ _TWO_CLUSTERS: Final = re.compile(r"different clusters \(([0-9a-f]{32}) and ([0-
 
 def are_parting(shards: ShardMap, configuration: Configuration, one: NodeId, other: NodeId) -> bool:
     """Tell whether either of two nodes is fenced for a split, or has left for a new shard."""
-    leaving = set(configuration.learners) - set(configuration.promote) - {new.id for new in shards.newcomers}
+    staying = {*configuration.promote, *configuration.standbys, *[new.id for new in shards.newcomers]}
+    leaving = set(configuration.learners) - staying
     leaving.update(() if shards.fence is None else shards.fence.nodes)
     return bool(shards.shards) and not leaving.isdisjoint((one, other))
 

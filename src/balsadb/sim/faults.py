@@ -78,6 +78,8 @@ class FaultPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Times per minute that a leader is replaced as quickly as promises allow, while it has a lease."""
     lone_reads: bool = False
     """The Clerks mostly send lone reads in quick succession, which they confirm with followers."""
+    standbys: bool = False
+    """Standbys join, 100 ms away from all other servers."""
     stops_clocks: bool = False
     """A paused server's clocks stand still. No lease would survive that."""
     clock_drift: float = 0.0
@@ -269,6 +271,11 @@ def draw_for_confirmed_reads(seed: int) -> FaultPlan:
         transfers=rng.choice((0.0, 30.0)),
         changes=rng.choice((0.0, 30.0, 120.0)),
     )
+
+
+def draw_for_standbys(seed: int) -> FaultPlan:
+    """Return the plan of a seed, with standbys."""
+    return msgspec.structs.replace(draw(random.Random(seed)), standbys=True)
 
 
 def draw_for_shards(seed: int) -> FaultPlan:

@@ -28,6 +28,7 @@ from balsadb.sim.search.run import SearchRun
 from balsadb.sim.shards.appender import Appender
 from balsadb.sim.shards.losses import Losses
 from balsadb.sim.shards.world import SplitWorld
+from balsadb.sim.standbys import Standbys
 from balsadb.sim.trace import explaining
 from balsadb.sim.world import World
 from balsadb.version import __version__
@@ -89,6 +90,9 @@ def plan_of(seed: int, draw: Draw | None, length: int) -> FaultPlan:
 def _make_world(seed: int, plan: FaultPlan | None) -> World | OutageRun:
     if plan is not None and plan.outages:
         return OutageRun(seed, plan)
+    if plan is not None and plan.standbys:
+        Standbys(world := World(seed, plan)).begin()
+        return world
     return SplitWorld(seed, plan) if plan is not None and plan.shards else World(seed, plan)
 
 
@@ -182,6 +186,8 @@ def describe(outcome: Outcome) -> str:
     )
     if outcome.plan.lone_reads:
         again += " --confirmed-reads"
+    elif outcome.plan.standbys:
+        again += " --standbys"
     elif outcome.plan.losses:
         again = f"balsadb sim --seed {outcome.seed} --losses"
     elif outcome.plan.searches:

@@ -393,7 +393,9 @@ class Server:
         if self.joins is None:
             return self._world.configuration
         voters = tuple(node for node in self.joins.voters if node != self.id)
-        return structs.replace(self.joins, voters=voters, outgoing=(), learners=(), promote=(), retire=())
+        return structs.replace(
+            self.joins, voters=voters, outgoing=(), learners=(), promote=(), retire=(), standbys=()
+        )
 
     def meet(self, other: NodeId) -> None:
         """Record a peer's feature level and identity, as its hello message would announce them."""

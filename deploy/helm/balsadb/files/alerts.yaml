@@ -53,6 +53,15 @@ groups:
           summary: "{{ $labels.instance }} can't reach node {{ $labels.member }}"
           description: "If others can, it is the network between these two: check the peer port both ways."
 
+      - alert: BalsadbStandbyBehind
+        # Each node gives an upper bound, so the least is the best.
+        expr: min by (job, member) (balsadb_standby_lag_seconds) > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby of {{ $labels.job }}, node {{ $labels.member }}, is {{ $value | humanizeDuration }} behind"
+          description: "A loss of the cluster's site would cost the writes of that time. Check that the standby runs, and that its link, its CPU and its disk keep up with the writes."
+
       - alert: BalsadbTwoLeaders
         expr: sum by (job, shard) (balsadb_role{role="leader"}) > 1
         for: 1m

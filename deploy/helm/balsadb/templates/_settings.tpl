@@ -4,7 +4,7 @@ advertise auto-finish-upgrades backup-dir backup-every backup-keep cache-bytes c
 dashboard-commands data-dir dial election-timeout-ms heartbeat-ms http-listen id insecure join listen log-format
 master-names max-clients max-clients-per-address maxmemory maxmemory-policy memory-bytes name password-file peer-listen
 peer-secret-file peer-tls-ca peer-tls-cert peer-tls-key peers read-leases rejoin-after repair-shard request-timeout-ms
-sentinel-listen shard shards skip-entry snapshot-log-bytes tls-ca tls-cert tls-client-cert tls-key tls-optional
+sentinel-listen shard shards skip-entry snapshot-log-bytes standby tls-ca tls-cert tls-client-cert tls-key tls-optional
 trust-node unix-socket unix-socket-mode vector-cache-bytes watchdog-ms
 {{- end }}
 

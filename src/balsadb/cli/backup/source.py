@@ -122,7 +122,7 @@ def find_http_ports(contact: Contact, seconds: float) -> list[Address]:
         raise CommandError(f"{error}; {_NAME_THEM}") from None
     _check_one_cluster(answers, contact, seconds)
     found = http_ports(
-        Server(one.address, one.facts["role"] == "leader", one.facts.get("http_address") or "")
+        Server(one.address, one.facts["role"], one.facts.get("http_address") or "")
         for one in answers
         if one.facts
     )

@@ -10,6 +10,7 @@ from balsadb.cli.diagnosis.findings import (
     MANUAL,
     Finding,
     Severity,
+    spell_lag,
     spell_nodes,
 )
 from balsadb.util.validity import EXPIRED
@@ -18,6 +19,8 @@ LAG_MAX: Final = 20_000
 """A node is reported as lagging if it has more than this many committed entries left to apply."""
 LEADER_CHANGES_MAX: Final = 4
 """More leader changes than this within ten minutes cause a warning."""
+STANDBY_LAG_MS_MAX: Final = 60_000
+"""As in the alert BalsadbStandbyBehind."""
 
 
 def leadership(cluster: Cluster) -> Iterator[Finding]:
@@ -85,12 +88,31 @@ def lags(cluster: Cluster) -> Iterator[Finding]:
     newest = max((facts.get("commit_index", 0) for _, facts in cluster.each()), default=0)
     for node, facts in cluster.each():
         lag = newest - facts.get("applied_index", newest)
-        if lag > LAG_MAX and not facts.get("loading") and not facts.get("waits_for"):
+        if (
+            lag > LAG_MAX
+            and node not in cluster.standby_lags
+            and not facts.get("loading")
+            and not facts.get("waits_for")
+        ):
             yield Finding(
                 Severity.WARNING,
                 f"node {node} is {lag:,} entries behind",
                 "It catches up automatically if its disk, its CPU and the network allow.",
             )
+
+
+def standbys(cluster: Cluster) -> Iterator[Finding]:
+    """Say how far each standby is behind."""
+    for node, lag_ms in cluster.standby_lags.items():
+        what = f"the standby, node {node}, is {spell_lag(lag_ms)}"
+        if lag_ms is not None and lag_ms <= STANDBY_LAG_MS_MAX:
+            yield Finding(Severity.NOTE, what, "A loss of all voters would cost the writes of that time.")
+        else:
+            remedy = (
+                "A loss of all voters would cost the writes of that time. Check that it runs, and that its "
+                "link, its CPU and its disk keep up with the writes."
+            )
+            yield Finding(Severity.WARNING, what, remedy)
 
 
 def elections(cluster: Cluster) -> Iterator[Finding]:
@@ -123,6 +145,6 @@ def shape(cluster: Cluster) -> Iterator[Finding]:
             f"{voters} voters survive no more losses than {voters - 1}",
             "Add one or remove one: balsadb member.",
         )
-    for learner in sorted(cluster.learners - set(facts.get("promote", ()))):
+    for learner in sorted(cluster.learners - {*facts.get("promote", ()), *cluster.standby_lags}):
         remedy = "As intended, or balsadb member remove."
         yield Finding(Severity.NOTE, f"node {learner} listens and does not vote", remedy)

@@ -52,3 +52,8 @@ def spell_span(ms: float) -> str:
 def spell_bytes(count: int) -> str:
     """Return a size in MiB or GiB."""
     return f"{count / 2**20:,.0f} MiB" if count < 2**30 else f"{count / 2**30:,.1f} GiB"
+
+
+def spell_lag(lag_ms: int | None) -> str:
+    """Say how far a standby is behind."""
+    return "behind by an unknown time" if lag_ms is None else f"{lag_ms / 1000:,.1f} s behind"

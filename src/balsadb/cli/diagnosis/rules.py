@@ -38,6 +38,7 @@ RULES: Final[Sequence[Callable[[Cluster], Iterator[Finding]]]] = (
     resources.long_reads,
     resources.turns,
     consensus.lags,
+    consensus.standbys,
     consensus.elections,
     resources.clocks,
     upkeep.versions,

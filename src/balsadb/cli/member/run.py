@@ -73,7 +73,8 @@ def remove(contact: Contact, seconds: float, as_json: bool, nodes: Sequence[int]
 def keep(contact: Contact, seconds: float, as_json: bool, names: Sequence[str]) -> None:
     """Remove the members whose peer address has none of the host names.
 
-    Newcomers are spared. If only newcomers have the names, it is the other nodes of their shard that go.
+    Standbys and newcomers are spared. If only newcomers have the names, it is the other nodes of their shard
+    that go.
     """
     status, members = _demand_look(contact, ASK_SECONDS)
     kept = {name.lower() for name in names}
@@ -83,6 +84,7 @@ def keep(contact: Contact, seconds: float, as_json: bool, names: Sequence[str]) 
     if not named:
         raise UsageError(f"no member would be left; their names are {', '.join(hosts.values())}")
     others = {node for node, host in hosts.items() if host not in kept and shards[node] == min(named)}
+    others.difference_update(status.get("standbys", ()))
     # Learners go first, since no voter can be removed while one of them awaits its promotion.
     for nodes in others.intersection(status["learners"]), others.difference(status["learners"]):
         if nodes:

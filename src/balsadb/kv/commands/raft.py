@@ -31,7 +31,7 @@ _ADMIN: Final = "admin noscript loading stale"
 _DANGEROUS: Final = "admin slow dangerous"
 
 RAFT: Final = (
-    sub("ADD", -5, _ADMIN, "Add a server: id, peer address, client address", _DANGEROUS),
+    sub("ADD", -5, _ADMIN, "Add a server: id, peer address, client address [STANDBY]", _DANGEROUS),
     sub(
         "DIGEST",
         -2,

@@ -170,6 +170,8 @@ class Features:
         """What is within a query's or expression's innermost parentheses is no further level of nesting."""
         self.implicit_secrets = level >= 8
         """Without a peer secret, nodes prove their password to each other."""
+        self.standbys = level >= 8
+        """A learner can be a standby. Older nodes would drop that from the configuration."""
         self.bounded_memory = level >= 8
         """`limits.CURRENT` applies, also to JSON documents and to the pages that one command changes."""
 

@@ -214,7 +214,9 @@ class Checkpoints:
         state = core.state
         for follower, marks in list(self._following.items()):
             peer = state.progress.get(follower) if isinstance(state, Leader) else None
-            is_gone = peer is None or core.now - peer.heard > core.options.election_ticks
+            # A standby's link may be slow, and a second snapshot would cost the leader more than the log.
+            is_near = follower not in core.configuration.standbys
+            is_gone = peer is None or (is_near and core.now - peer.heard > core.options.election_ticks)
             if peer is None or is_gone or peer.match >= min(index, tail_first - 1):
                 self.sent(follower, 0)
                 continue

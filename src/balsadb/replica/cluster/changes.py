@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsadb.errors import UsageError
+from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.raft.configuration import fingerprint
 from balsadb.raft.membership import ChangeStatus
@@ -20,6 +21,7 @@ from balsadb.raft.node import Node
 from balsadb.raft.types import NO_NODE, Configuration, Member, NodeId
 from balsadb.replica.cluster.transfers import Transfers
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
+from balsadb.replica.requests.refusals import STANDBY_WITH_SHARDS, UNFINISHED
 from balsadb.replica.requests.request import Command, Request
 from balsadb.util.address import format_address, parse_address
 
@@ -35,7 +37,7 @@ NODE_ID_MAX: Final = 65_535
 TERM_DIGITS_MAX: Final = 19
 
 SYNTAX: Final = ErrorReply(
-    b"ERR syntax: RAFT ADD id peer-address client-address | REMOVE id | "
+    b"ERR syntax: RAFT ADD id peer-address client-address [STANDBY] | REMOVE id | "
     b"REPLACE old-id new-id peer-address client-address | TRANSFER [id]"
 )
 ACCEPTED: Final = Status(
@@ -60,10 +62,11 @@ class ChangeGoal:
     successor: NodeId = NO_NODE
     if_term: int | None = None
     """Set in a transfer that balances the leaders of shards."""
+    as_standbys: bool = False
 
     def done(self, now: Configuration) -> bool:
         """Tell whether the configuration `now` has the requested members and is not joint."""
-        entered = all(member.id in now.voters for member in self.add)
+        entered = all(one.id in (now.standbys if self.as_standbys else now.voters) for one in self.add)
         return entered and set(self.remove) <= set(now.removed) and not now.outgoing
 
     def led_by(self, leader: NodeId, former: NodeId) -> bool:
@@ -72,7 +75,8 @@ class ChangeGoal:
 
     def begun(self, now: Configuration) -> bool:
         """Tell whether the configuration `now` shows that this change has started."""
-        coming, going = {*now.promote, *now.voters}, {*now.retire, *now.removed}
+        coming = set(now.standbys) if self.as_standbys else {*now.promote, *now.voters}
+        going = {*now.retire, *now.removed}
         if now.outgoing:
             going |= set(now.outgoing) - set(now.voters)
         return all(member.id in coming for member in self.add) and set(self.remove) <= going
@@ -83,6 +87,8 @@ def parse(argv: Command) -> ChangeGoal | ErrorReply:
     arguments = argv[2:]
     try:
         match argv[1].upper():
+            case b"ADD" if len(arguments) % 3 == 1 and arguments[-1].upper() == b"STANDBY":
+                return _goal([], _groups(arguments[:-1], 3), as_standbys=True)
             case b"ADD":
                 return _goal([], _groups(arguments, 3))
             case b"REMOVE":
@@ -106,13 +112,16 @@ def _groups(arguments: Sequence[bytes], size: int) -> list[Sequence[bytes]]:
     return [arguments[first : first + size] for first in range(0, len(arguments), size)]
 
 
-def _goal(remove: list[NodeId], add: Sequence[Sequence[bytes]]) -> ChangeGoal | ErrorReply:
+def _goal(
+    remove: list[NodeId], add: Sequence[Sequence[bytes]], as_standbys: bool = False
+) -> ChangeGoal | ErrorReply:
     members = [Member(_id(node), _address(peer), _address(client)) for node, peer, client in add]
     if not 0 < len(remove) + len(members) <= NODES_MAX:
         return SYNTAX
     if len({*remove}) < len(remove) or len({m.id for m in members}) < len(members):
         raise UsageError("a node is named twice")
-    return ChangeGoal(tuple(sorted(members, key=lambda member: member.id)), tuple(sorted(remove)))
+    members.sort(key=lambda member: member.id)
+    return ChangeGoal(tuple(members), tuple(sorted(remove)), as_standbys=as_standbys)
 
 
 def _id(argument: bytes) -> NodeId:
@@ -152,8 +161,9 @@ class _Pending:
 class Changes(RequestQueue):
     """The pending membership changes and leadership transfers requested by this node's clients."""
 
-    def __init__(self, node: Node, resend_ms: int) -> None:
+    def __init__(self, node: Node, machine: StateMachine, resend_ms: int) -> None:
         self._node = node
+        self._machine = machine
         self._resend_ms = resend_ms
         self.pending: list[_Pending] = []
         self._number = 0
@@ -168,10 +178,12 @@ class Changes(RequestQueue):
         return not self.pending
 
     def add(self, request: Request) -> ErrorReply | None:
-        """Queue a request. Return an error reply if it is malformed, else None."""
+        """Queue a request. Return an error reply if it is malformed or impossible, else None."""
         goal = parse(request.commands[0])
         if isinstance(goal, ErrorReply):
             return goal
+        if goal.as_standbys and not self._machine.features.standbys:
+            return UNFINISHED
         self.pending.append(_Pending(request, goal, self._node.leader))
         return None
 
@@ -202,6 +214,9 @@ class Changes(RequestQueue):
             return None
         elif pending.begun:
             return GIVEN_UP
+        shards = self._machine.state.shards.map
+        if goal.as_standbys and (len(shards.shards) > 1 or shards.newcomers):
+            return None if pending.open else STANDBY_WITH_SHARDS
         settled = pending.reason and pending.request.deadline_ms - now_ms < RETRY_CUTOFF_MS
         if now_ms >= pending.next_ms and configuration.cluster_id and not settled:
             self._number += 1
@@ -212,6 +227,7 @@ class Changes(RequestQueue):
                 goal.remove,
                 transfer=goal.transfer,
                 successor=goal.successor,
+                as_standbys=goal.as_standbys,
             )
             if asked:
                 pending.open.add(self._number)

@@ -178,7 +178,8 @@ class Repair:
                 # Request no snapshot from a node with a higher commit index: it may have skipped the command
                 # that raised here, by a verdict that this node has not seen yet.
                 able = [one for one in able if others[one].commit <= node.commit_index]
-        donor = self.donor if self.donor in able else min(able) if able else NO_NODE
+        nearest = min(able, key=lambda one: (one in node.configuration.standbys, one), default=NO_NODE)
+        donor = self.donor if self.donor in able else nearest
         if donor != self.donor:
             self.donor = donor
             if donor:

@@ -8,6 +8,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.raft.node import Node
 from balsadb.raft.roles import Leader
 from balsadb.raft.types import NO_NODE, NodeId
+from balsadb.replica.cluster.standby import StandbyLag
 from balsadb.replica.limits import UNLIMITED_BYTES
 from balsadb.replica.messages import ApplyReport, PeerMessage
 from balsadb.replica.recovery.checksums import Checksums
@@ -56,6 +57,7 @@ class Reports:
         """What this node reports about its disk."""
         self.is_idle = True
         """True if this node has answered no client lately."""
+        self.standbys = StandbyLag(node, machine)
 
     def take(self, report: ApplyReport) -> bool:
         """Store a peer's `ApplyReport`; return True if it has news that must be acted on at once."""
@@ -66,6 +68,7 @@ class Reports:
             return False
         is_news = known is None or self.is_silent(source) or _summary(report) != _summary(known)
         self._newest[source], self._heard[source] = report, self._node.core.now
+        self.standbys.take(source, report.complete_ms)
         # A restarted peer has lost its older checksums, and could not settle a dispute about them.
         if report.diverged or (known is not None and report.boot != known.boot):
             self._checksums.forget(source)
@@ -80,6 +83,10 @@ class Reports:
     def is_silent(self, node: NodeId) -> bool:
         """Tell whether a node has not reported lately or has disconnected. False right after startup."""
         return node != self._node.id and self._node.core.now - self._heard.get(node, 0) >= SILENT_TICKS
+
+    def _counts(self, node: NodeId) -> bool:
+        """Tell whether the others may wait for a peer. They wait for no standby (rule M7)."""
+        return not self.is_silent(node) and node not in self._node.core.configuration.standbys
 
     def current(self) -> dict[NodeId, ApplyReport]:
         """Return the reports of the peers that are not silent, and drop the checksums of the silent ones."""
@@ -98,36 +105,35 @@ class Reports:
 
     @property
     def any_disk_behind(self) -> bool:
-        """Tell whether this node, or a peer that is not silent, asks for a pause of the writes."""
+        """Tell whether this node, or a peer that counts, asks for a pause of the writes."""
         for node, report in self._newest.items():
-            if report.disk_behind and not self.is_silent(node):
+            if report.disk_behind and self._counts(node):
                 return True
         return self.disk_behind
 
     @property
     def any_disk_in_trouble(self) -> bool:
-        """Tell whether the disk of this node, or of a peer that is not silent, is full or behind."""
+        """Tell whether the disk of this node, or of a peer that counts, is full or behind."""
         for node, report in self._newest.items():
-            if (report.disk_full or report.disk_behind) and not self.is_silent(node):
+            if (report.disk_full or report.disk_behind) and self._counts(node):
                 return True
         return self.disk_full or self.disk_behind
 
     @property
     def are_all_idle(self) -> bool:
-        """Tell whether this node is idle, and so is each peer that is not silent."""
+        """Tell whether this node is idle, and so is each peer that counts."""
         for node, report in self._newest.items():
             is_busy = not report.is_idle or report.commit - report.applied > LAGGING_ENTRIES
-            if is_busy and not self.is_silent(node):
+            if is_busy and self._counts(node):
                 return False
         return self.is_idle
 
     def applied_indexes(self) -> dict[NodeId, int]:
-        """Return the applied index of each peer that is not silent, and that neither a fault nor a full disk
-        holds up."""
+        """Return the applied index of each peer that counts, and that no fault or full disk holds up."""
         return {
             node: report.applied
             for node, report in self._newest.items()
-            if not (report.failed or report.disk_full or self.is_silent(node))
+            if self._counts(node) and not (report.failed or report.disk_full)
         }
 
     def disks(self) -> dict[NodeId, tuple[bool, int]]:
@@ -178,6 +184,7 @@ class Reports:
             disk_room=self.disk_room,
             disk_behind=self.disk_behind,
             is_idle=self.is_idle,
+            complete_ms=self.standbys.complete_ms,
         )
 
     def send(self, donor: NodeId) -> list[PeerMessage]:
@@ -191,7 +198,7 @@ class Reports:
         reports: list[PeerMessage] = []
         for one in sorted({*node.configuration.everyone(), node.leader} - {node.id, NO_NODE}):
             # Send the checksums since the last report or, to a lagging node, since its applied index.
-            known = None if self.is_silent(one) else self._newest.get(one)
+            known = self._newest.get(one) if self._counts(one) else None
             first = self._applied if known is None else min(self._applied, known.applied)
             reports.append(self.own(donor, one, self._checksums.pack(first)))
         self._applied = self._machine.applied_index

@@ -50,7 +50,7 @@ class Queues:
         waiters = Waiters()
         machine.observed.awaited = waiters.by_name
         self.requests = requests = OpenRequests(waiters, options)
-        self.changes = Changes(node, options.resend_ms)
+        self.changes = Changes(node, machine, options.resend_ms)
         self.proposals = Proposals(node, boot, options)
         self.reads = Reads(node, options)
         self.long = LongWrites(lambda request: machine.takes_long(request.commands))

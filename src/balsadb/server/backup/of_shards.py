@@ -85,7 +85,7 @@ async def _ask(server: str, ports: ClientPorts) -> Server | str:
             facts = joining.fields(await joining.ask(server, [b"RAFT", b"STATUS"], ports))
     except (OSError, BalsaError) as error:
         return f"{server}: {joining.why(error)}"
-    return Server(server, facts.get(b"role") == b"leader", (facts.get(b"http_address") or b"").decode())
+    return Server(server, facts.get(b"role", b"").decode(), (facts.get(b"http_address") or b"").decode())
 
 
 def main(words: Sequence[str]) -> None:

@@ -30,6 +30,7 @@ from balsadb.server.backup.taking import STALL_SECONDS_MAX, Backups, Hung, NodeL
 from balsadb.server.clients.commands.view import NodeStatus
 from balsadb.server.peers import joining
 from balsadb.server.runtime.clock import Clock
+from balsadb.server.runtime.ticker import TICK_SECONDS
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.backup.saved import Outcome
 
@@ -174,7 +175,9 @@ class BackupSchedule:
 
     async def look(self) -> None:
         """Take a backup if one is requested, or if one is due and this node is the one to take it."""
-        status, is_requested = self._status(), self.requested.is_set()
+        while (status := self._status()).ready and not status.cluster_id and self.requested.is_set():  # noqa: ASYNC110
+            await asyncio.sleep(TICK_SECONDS)  # a new cluster serves a moment before its id is in the log
+        is_requested = self.requested.is_set()
         self.requested.clear()
         if not status.ready or not status.cluster_id:
             if is_requested:

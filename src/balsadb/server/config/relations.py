@@ -54,8 +54,17 @@ def check_relations(config: ServeConfig) -> None:
         raise UsageError(f"--snapshot-log-bytes must be at least {SNAPSHOT_LOG_BYTES_MIN // MIB}MiB")
     if config.memory_bytes and config.memory_bytes < MEMORY_BYTES_MIN:
         raise UsageError(f"--memory-bytes must be at least {MEMORY_BYTES_MIN // MIB}MiB")
+    if config.standby:
+        _check_standby(config)
     if config.shards:
         _check_service(config)
+
+
+def _check_standby(config: ServeConfig) -> None:
+    if config.shards or config.shard is not None:
+        raise UsageError("a cluster can have shards or standbys, but not both; omit --standby")
+    if config.cluster and config.name is None:
+        raise UsageError("a standby joins a cluster that runs; give --name and --peers, or --join")
 
 
 def _check_service(config: ServeConfig) -> None:

@@ -35,7 +35,7 @@ from balsadb.util.address import format_address, parse_address
 from balsadb.wire.frame import PROTOCOL_VERSION, Hello
 
 ASK_SECONDS: Final = 2.0
-"""Timeout for the status of one peer."""
+"""Timeout of one question to a peer."""
 CHANGE_SECONDS: Final = 0.5
 """How long to wait for the refusal of a membership change. Its success shows in the next status."""
 PAUSE_SECONDS: Final = 0.5
@@ -61,6 +61,8 @@ class View(msgspec.Struct, frozen=True):
     connected: frozenset[NodeId]
     removed: frozenset[NodeId]
     voters: frozenset[NodeId] = frozenset()
+    seconds: float = 0.0
+    """How long the peer took to connect and to answer."""
 
 
 class Discovery:
@@ -124,6 +126,11 @@ class Discovery:
 
     def _why_not_found(self) -> str:
         config = self._config
+        if config.standby:
+            return (
+                "none of --peers belongs to a cluster yet. A standby joins a cluster that runs, and a new "
+                f"cluster waits for all its --peers, so start it without {config.name} there"
+            )
         if config.shard is None:
             return "none of --peers belongs to a cluster yet"
         if self._shard is None:
@@ -179,8 +186,10 @@ class Discovery:
 
     async def _add(self, view: View, node: NodeId) -> None:
         config = self._config
-        words = ["SHARD", "JOIN", view.cluster_id.hex(), config.shard or ""] if self._is_newcomer else ["ADD"]
-        await self._change(view, *words, str(node), config.peer_address, config.advertise)
+        words = joining.make_addition(config, node)
+        if self._is_newcomer:
+            words[:1] = ["SHARD", "JOIN", view.cluster_id.hex(), config.shard or ""]
+        await self._change(view, *words)
 
     async def _replace(self, view: View, node: NodeId) -> None:
         if self._is_newcomer and node in view.voters:
@@ -238,16 +247,20 @@ class Discovery:
 
     async def _change(self, view: View, *words: str) -> None:
         with contextlib.suppress(OSError, ProtocolError, UsageError):  # the next status request logs these
-            async with asyncio.timeout(CHANGE_SECONDS):
+            async with asyncio.timeout(view.seconds + CHANGE_SECONDS):
                 reply = await self._ask(view.server, *words)
             # A newcomer picks another id if a sibling has just taken its own.
             if isinstance(reply, ErrorReply) and (self._config.id or _ID_TAKEN not in reply.text):
                 self.tell(reply.text.decode(errors="replace"))
 
     async def _view(self, server: str) -> View | None:
+        now = asyncio.get_running_loop().time
+        began = now()
         try:
-            async with asyncio.timeout(ASK_SECONDS):
+            async with asyncio.timeout(ASK_SECONDS) as timeout:
                 status = joining.fields(await self._ask(server, "STATUS"))
+                seconds = now() - began
+                timeout.reschedule(now() + ASK_SECONDS)
                 members = await self._ask(server, "MEMBERS")
             if not status[b"cluster_id"] or not isinstance(members, list):
                 return None
@@ -261,6 +274,7 @@ class Discovery:
                 connected=frozenset(row[b"id"] for row in rows if row[b"connected"]),
                 removed=frozenset(status[b"removed"]),
                 voters=frozenset(status.get(b"voters", ())),
+                seconds=seconds,
             )
         except (SSLError, UsageError) as error:
             self.tell(f"{server}: {joining.why(error)}")

@@ -37,7 +37,5 @@ def ask_in(
 ) -> None:
     """Start asking to be added, unless the node is a member already. One with `--shard` always is."""
     if not found.known and config.shard is None:
-        asking = joining.ask_in(
-            replica, found.servers, config.peer_address, config.advertise, introduce, ports
-        )
+        asking = joining.ask_in(replica, found.servers, config, introduce, ports)
         stack.callback(asyncio.get_running_loop().create_task(asking, name="join").cancel)

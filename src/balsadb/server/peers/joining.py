@@ -21,6 +21,7 @@ from balsadb.raft.types import Configuration, Member, NodeId
 from balsadb.replica.replica import Replica
 from balsadb.resp.decode import ReplyParser, encode_command
 from balsadb.server import sockets
+from balsadb.server.config import ServeConfig
 from balsadb.server.peers import names
 from balsadb.server.peers.client_ports import CONNECT_SECONDS_MAX, ClientPorts
 from balsadb.server.telemetry.event_log import event_log
@@ -105,11 +106,15 @@ async def _find(address: str, node: NodeId, ports: ClientPorts) -> Found:
     return Found(configuration, ever, servers, node in everyone)
 
 
+def make_addition(config: ServeConfig, node: NodeId) -> list[str]:
+    """Return the subcommand of RAFT that adds this node under an id."""
+    return ["ADD", str(node), config.peer_address, config.advertise, *(["STANDBY"] if config.standby else [])]
+
+
 async def ask_in(
     replica: Replica,
     addresses: Sequence[str],
-    peer_address: str,
-    client_address: str,
+    config: ServeConfig,
     introduce: Callable[[], Awaitable[None]],
     ports: ClientPorts,
 ) -> None:
@@ -119,7 +124,7 @@ async def ask_in(
     be enough to add a member that lacks the peer secret or a peer certificate.
     """
     node = replica.view.id
-    words = [b"RAFT", b"ADD", b"%d" % node, peer_address.encode(), client_address.encode()]
+    words = [b"RAFT", *(word.encode() for word in make_addition(config, node))]
     said, turn, introduced = "", 0, False
     while node not in replica.configuration.everyone() and not replica.removed:
         address = addresses[turn % len(addresses)]

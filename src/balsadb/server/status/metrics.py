@@ -7,6 +7,7 @@ metrics to watch.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import accumulate, chain
 from time import monotonic
@@ -38,7 +39,7 @@ CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 FRESH_SECONDS: Final = 0.1
 """How long a response is cached: building one blocks the event loop for 2 ms."""
 
-_ROLES: Final = (*(role.value for role in Role), "learner")
+_ROLES: Final = (*(role.value for role in Role), "learner", "standby")
 _BOUNDS: Final = (*(f"{bound:g}" for bound in SECONDS), "+Inf")
 
 ROCKSDB: Final[Mapping[str, tuple[str, str]]] = {
@@ -163,7 +164,14 @@ class NodeCollector(Collector):
         for node, match in status.matched.items():
             if match:  # 0 means that the follower has not replied since this node became leader
                 lag.add_metric([str(node)], status.last_index - match)
-        yield from (connected, silence, lag)
+        behind = _family(
+            "standby_lag_seconds",
+            "That standby has all writes that were acknowledged longer ago than this; +Inf if unknown.",
+            "member",
+        )
+        for node in configuration.standbys:
+            behind.add_metric([str(node)], status.standby_lags.get(node, math.inf) / 1000)
+        yield from (connected, silence, lag, behind)
 
     def _commands(self) -> Iterator[Metric]:
         counts = self._introspection.parts.registry.counts

@@ -28,7 +28,8 @@ def why_unready(replica: Replica, now_ms: int) -> str | None:
         return "the log is being replayed"
     if replica.view.id not in replica.configuration.everyone():
         return "this node is not a member of the cluster yet"
-    if not (replica.configuration.is_voter(replica.view.id) or replica.queues.shards.is_new):
+    stays_learner = replica.view.id in replica.configuration.standbys or replica.queues.shards.is_new
+    if not (replica.configuration.is_voter(replica.view.id) or stays_learner):
         # Or a rolling restart would stop the next voter while this one is still missing from the majority.
         return "this node is a learner and does not vote yet"
     if not replica.view.eligible and not replica.view.leader:

@@ -64,6 +64,7 @@ class ChangeReporter:
             voters=new.voters,
             outgoing_voters=new.outgoing or None,
             learners=new.learners or None,
+            standbys=new.standbys or None,
             removed=new.removed or None,
             cluster_id=new.cluster_id.hex() or None,
             index=self._core.configurations.index,

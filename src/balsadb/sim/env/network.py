@@ -14,6 +14,7 @@ from balsadb.replica.messages import PeerMessage
 from balsadb.sim.env.scheduler import Scheduler, draw_below
 from balsadb.sim.faults import FaultPlan
 
+DISTANT_US = 100_000
 HEALTHY_US_MAX = 1_000
 """Longest delay on a healthy link."""
 STRAGGLE_US_MAX = 1_000_000
@@ -40,6 +41,8 @@ class Network:
         """True in the liveness phase, when messages are no longer lost, duplicated or held back."""
         self._arrivals: dict[tuple[NodeId, NodeId], int] = {}
         """For each link, the arrival time of its latest message, used to keep a healthy link in order."""
+        self.distant: set[NodeId] = set()
+        """The servers at another site, whose messages take `DISTANT_US` longer."""
         self.sent = 0
         self.lost = 0
 
@@ -106,6 +109,8 @@ class Network:
         copies = 2 if plan.duplication and rng.random() < plan.duplication else 1
         for _ in range(copies):
             delay = self._delay()
+            if self.distant and not self.distant.isdisjoint(link):
+                delay += DISTANT_US
             if plan.straggling and rng.random() < plan.straggling:
                 delay += rng.randrange(STRAGGLE_US_MAX)
             self._scheduler.after(delay, self._arrive, message)

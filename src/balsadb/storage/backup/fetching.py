@@ -43,14 +43,17 @@ class Server(NamedTuple):
 
     client_address: str
     """Where it was asked."""
-    leads: bool
+    role: str
     http_address: str
 
 
 def http_ports(servers: Iterable[Server]) -> list[tuple[str, int]]:
-    """Return the HTTP addresses that can be reached from here. Followers come first, to spare the leader."""
+    """Return the HTTP addresses that can be reached from here.
+
+    Followers come first, to spare the leader, and standbys last, since they are far away.
+    """
     found: list[tuple[str, int]] = []
-    for server in sorted(servers, key=lambda server: server.leads):
+    for server in sorted(servers, key=lambda server: (server.role == "standby", server.role == "leader")):
         if server.http_address:
             reached = parse_address(server.client_address)[0]
             host, port = parse_address(server.http_address)

@@ -14,7 +14,7 @@ from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply, Verbatim
 from balsadb.raft.types import NO_NODE
 from balsadb.server.clients.commands.subcommands import Container
-from balsadb.server.clients.commands.topology import Group, Site, groups
+from balsadb.server.clients.commands.topology import Group, Site, groups, redis_id
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import shown, word
@@ -147,7 +147,9 @@ def _info(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def _my_id(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
-    return next(site.redis_id for site in _all_sites(client, view) if site.id == view.status().id)
+    status = view.status()
+    own = (site.redis_id for site in _all_sites(client, view) if site.id == status.id)
+    return next(own, redis_id(status, status.id))  # a standby is not listed
 
 
 def _key_slot(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:

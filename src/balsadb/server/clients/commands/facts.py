@@ -9,7 +9,7 @@ from typing import Any
 
 from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.raft.types import Millis, NodeId
-from balsadb.server.clients.commands.info import raft_role
+from balsadb.server.clients.commands.info import learner_role, raft_role
 from balsadb.server.clients.commands.view import NodeStatus
 
 type Facts = dict[str, Any]
@@ -34,6 +34,8 @@ def node_facts(status: NodeStatus) -> Facts:
         "voters": configuration.voters,
         "outgoing_voters": configuration.outgoing,
         "learners": configuration.learners,
+        "standbys": configuration.standbys,
+        "standby_lag_ms": tuple(status.standby_lags.get(one, -1) for one in configuration.standbys),
         "promote": configuration.promote,
         "retire": configuration.retire,
         "removed": configuration.removed,
@@ -65,7 +67,7 @@ def member_facts(status: NodeStatus, node: NodeId, silent_ms: Millis | None, sha
     waits_for = next((one.shard for one in shards.newcomers if one.id == node), None)
     return {
         "id": node,
-        "role": "voter" if status.configuration.is_voter(node) else "learner",
+        "role": learner_role(status.configuration, node) or "voter",
         "leader": node == status.leader,
         "connected": itself or status.connected is None or node in status.connected,
         "peer_address": member.peer_address if member else "",

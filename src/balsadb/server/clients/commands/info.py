@@ -13,7 +13,7 @@ from typing import Final
 from balsadb.kv.protocol.errors import wrong_arity
 from balsadb.kv.protocol.reply import Reply, Verbatim
 from balsadb.kv.state.memory_limits import POLICY
-from balsadb.raft.types import NO_NODE, NodeId
+from balsadb.raft.types import NO_NODE, Configuration, NodeId
 from balsadb.server.clients.commands import sentinel, statistics
 from balsadb.server.clients.commands.connection import REDIS_MODE, REDIS_VERSION
 from balsadb.server.clients.commands.memory import memory_fields
@@ -77,8 +77,15 @@ def role(client: ClientState, view: NodeView, argv: list[bytes]) -> Reply:
 
 
 def raft_role(status: NodeStatus) -> str:
-    """Return the node's Raft role for display, which is "learner" if the node is a learner."""
-    return "learner" if status.id in status.configuration.learners else status.role
+    """Return the node's Raft role for display."""
+    return learner_role(status.configuration, status.id) or status.role
+
+
+def learner_role(configuration: Configuration, node: NodeId) -> str:
+    """Return "standby" or "learner" for a member that does not vote, and else an empty string."""
+    return (
+        "standby" if node in configuration.standbys else "learner" if node in configuration.learners else ""
+    )
 
 
 def ids_shown(ids: tuple[NodeId, ...]) -> str:

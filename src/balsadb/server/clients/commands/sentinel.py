@@ -15,7 +15,7 @@ from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Publication, Reply, Status
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.server.clients.commands.subcommands import Container, Handler
-from balsadb.server.clients.commands.topology import Site, redis_id, sees_sentinel, sites
+from balsadb.server.clients.commands.topology import Site, redis_id, sees_sentinel, sites, stand_in
 from balsadb.server.clients.commands.view import NodeStatus, NodeView
 from balsadb.server.clients.context.client_state import ClientState
 
@@ -30,10 +30,10 @@ type _OfMaster = Callable[[NodeStatus, bytes], Reply]
 
 
 def master(status: NodeStatus) -> Site:
-    """Return the leader if it is reachable. Otherwise this node stands for the master, and counts as down."""
+    """Return the leader if it is reachable. Otherwise `stand_in` is the master, and counts as down."""
     found = sites(status)
     leader = next((site for site in found if site.id == status.leader and site.port and site.connected), None)
-    return leader or next(site for site in found if site.id == status.id)
+    return leader or next(site for site in found if site.id == stand_in(status))
 
 
 def awaits_leader(status: NodeStatus, subcommand: bytes) -> bool:

@@ -122,22 +122,28 @@ def redis_id(status: NodeStatus, node: NodeId) -> bytes:
 
 
 def sites(status: NodeStatus) -> list[Site]:
-    """Return all members sorted by id, including this node even if it is not a member."""
+    """Return the nodes that clients may be sent to, sorted by id. One that is no member includes itself."""
     configuration = status.configuration
-    # A learner that is not to be promoted will leave for a new shard.
-    everyone = {*configuration.voters, *configuration.outgoing, *configuration.promote, status.id}
+    # A learner that is not to be promoted is a standby, or will leave for a new shard.
+    everyone = {*configuration.voters, *configuration.outgoing, *configuration.promote, stand_in(status)}
     return [_site(status, node) for node in sorted(everyone)]
 
 
+def stand_in(status: NodeStatus) -> NodeId:
+    """Return the node that is named if no leader is known: this one, unless it is a standby (rule M7)."""
+    configuration = status.configuration
+    return configuration.voters[0] if status.id in configuration.standbys else status.id
+
+
 def head(status: NodeStatus) -> NodeId:
-    """Return the node presented as the master: the leader, else the last known leader, else this node.
+    """Return the node presented as the master: the leader, else the last known leader, else `stand_in`.
 
     There must always be one, because clients take an empty or error reply to mean "not a cluster".
     """
     for node in (status.leader, status.last_leader):
         if node != NO_NODE and (node == status.id or _client_address(status, node)):
             return node
-    return status.id
+    return stand_in(status)
 
 
 def _site(status: NodeStatus, node: NodeId) -> Site:

@@ -64,6 +64,8 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     last_leader: NodeId = NO_NODE
     """The last known leader, which stays set during elections; `NO_NODE` until this node has seen a
     leader."""
+    standby_lags: Mapping[NodeId, int] = {}
+    """By how many milliseconds each standby is behind at most, if that is known."""
     peer_address: str = ""
     """host:port on which other servers reach this node."""
     http_address: str = ""

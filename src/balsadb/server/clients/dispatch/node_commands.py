@@ -19,6 +19,7 @@ from balsadb.kv.commands.table import COMMANDS, Command
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.reply import OK, Reply, Status
 from balsadb.kv.protocol.wrappers import OWN_SLOTS, SLOTS_READ
+from balsadb.replica.requests.refusals import STANDBY_WITH_SHARDS
 from balsadb.replica.requests.relayed import AWAIT_SUBSCRIPTIONS
 from balsadb.server.clients.commands import acl, run
 from balsadb.server.clients.commands.clerk import begin_resume
@@ -256,6 +257,8 @@ class NodeCommands:
             group.add_read([b"RAFT.DIGESTAT", argv[2]])
         elif subcommand != b"SHARD" or len(argv) == 2:
             self._answer(group, command, argv)
+        elif word(argv[2]) == b"JOIN" and self._view.status().configuration.standbys:
+            group.say(self._state, self._counts, STANDBY_WITH_SHARDS)
         else:
             change = [SHARD, *argv[2:]]
             group.add_write(change)

@@ -6,7 +6,7 @@ import {longReadsOf, memoryNotices, memoryOf, showMemory} from "./memory.js";
 import {notices, presence, showShards} from "./shards.js";
 
 const SILENT_MS = 2000, STALE_MS = 3000, FRESH_MS = 3000, RECONNECT_MS = 10000, WINDOW_MIN = 100, RECENT_MS = 600000;
-const EXPIRY_WARNING_MS = 28 * 86400000;
+const EXPIRY_WARNING_MS = 28 * 86400000, STANDBY_LAG_MS = 60000;
 /** The `unready` of a removed node, whose own list of members may still include it. */
 const REMOVED = "this node was removed from the cluster";
 const shown = {};
@@ -43,7 +43,7 @@ function roleOf(status, member) {
   if (member.newcomer_of) return "newcomer";
   if (member.id === status.id) return status.role;
   if (member.leader) return "leader";
-  if (member.role === "learner") return "learner";
+  if (member.role !== "voter") return member.role;
   return status.leader !== 0 && reach(status, member).state !== "silent" ? "follower" : "voter";
 }
 /** Return `text` as a link to a node's dashboard, if its address is known. */
@@ -88,6 +88,12 @@ function backups(status) {
   return found;
 }
 
+/** Return the notices about standbys that are far behind, as [level, sentence]. Their cards have the seconds. */
+function standbys(status) {
+  return status.standbys.filter((_, at) => status.standby_lag_ms[at] < 0 || status.standby_lag_ms[at] > STANDBY_LAG_MS)
+    .map((id) => ["warn", `The standby, node ${id}, may lack the writes of more than ${span(STANDBY_LAG_MS)}.`]);
+}
+
 /** Return the notice about an upgrade that waits to be finished, as [level, sentence]. */
 function upgrade(status) {
   if (!(status.ready && status.feature_level < status.supported_level)) return [];
@@ -130,7 +136,7 @@ function headline(status) {
   const led = status.leader !== 0 && !silent.includes(status.leader);
   const box = byId("headline");
   const answering = status.voters.filter((voter) => !silent.includes(voter)).length, needed = Math.floor(status.voters.length / 2) + 1;
-  const found = [...faults(status), ...disks(status), ...memoryNotices(status), ...certificates(status), ...others(status), ...backups(status), ...upgrade(status), ...notices(status)], has = (level) => found.some((one) => one[0] === level);
+  const found = [...faults(status), ...disks(status), ...memoryNotices(status), ...certificates(status), ...others(status), ...backups(status), ...standbys(status), ...upgrade(status), ...notices(status)], has = (level) => found.some((one) => one[0] === level);
   const everywhere = status.shards > 1 ? presence(status, there) : "";
   if (known("headline", found, everywhere, silent, status.voters, status.members.length, status.leader, status.term, status.ready, status.unready)) return;
   box.dataset.level = !led || has("bad") ? "bad" : silent.length || !status.ready || has("warn") ? "warn" : "good";
@@ -168,6 +174,8 @@ function nodes(status) {
     const at = reach(status, member), role = roleOf(status, member), self = member.id === status.id;
     const figures = at.state === "silent" ? null : figuresOf(status, member.id), problem = status.peers[member.id]?.problem;
     const lines = [make("p", "where", ...(isNamed ? [make("span", "", "node " + member.id), " "] : []), make("span", "", "clients " + (member.client_address || "not known yet")), " ", make("span", "", "peers " + (member.peer_address || "–")))];
+    const lag_ms = status.standby_lag_ms[status.standbys.indexOf(member.id)];
+    if (lag_ms !== undefined) lines.push(make("p", "load", make("b", "", lag_ms < 0 ? "An unknown time" : `${(lag_ms / 1000).toFixed(1)} s`), " behind"));
     if (figures) {
       const rate = rateOf(status, member.id), behind = (index) => end - index - (self ? 0 : growth);
       const lag = self || member.lag === null ? behind(figures.durable_index) : member.lag;
@@ -208,7 +216,7 @@ function doing(status) {
   for (const learner of status.learners) {
     const shard = status.members.find(({id}) => id === learner)?.newcomer_of;
     if (shard) lines.push(`Node ${learner} copies the data, and waits for the split of the shard ${shard}.`);
-    else if (!status.change || !status.change.adding.includes(learner)) lines.push(`Node ${learner} learns and does not vote.`);
+    else if (!status.standbys.includes(learner) && !status.change?.adding.includes(learner)) lines.push(`Node ${learner} learns and does not vote.`);
   }
   for (const database of status.fenced_databases) lines.push(`Database ${database} pauses for a split.`);
   for (const move of status.transfers) lines.push(`Sending a snapshot to node ${move.to}: ${bytes(move.sent_bytes)} of ${bytes(move.total_bytes)}.`);
