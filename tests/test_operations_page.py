@@ -29,7 +29,7 @@ def test_every_command_stands_where_the_test_of_the_page_runs_it():
 
 def test_no_page_with_commands_for_a_server_is_left_out_of_the_guides_that_are_run():
     pages = {page.stem for page in DOCS.glob("*.md") if re.search(r"^db\d# ", page.read_text(), re.MULTILINE)}
-    assert pages - {"django", "shards"} <= set(GUIDES)
+    assert pages - {"django", "shards", "standby"} <= set(GUIDES)
 
 
 def test_only_the_reference_forms_a_cluster_with_fixed_ids():

@@ -56,6 +56,7 @@ def scraped(tmp_path_factory) -> dict[str, set[str]]:
     # These have a sample only where there is another member.
     for name in ("connected", "silence_seconds", "lag_entries"):
         found[f"balsadb_member_{name}"].add("member")
+    found["balsadb_standby_lag_seconds"].add("member")
     for name in ("done", "size"):
         found[f"balsadb_transfer_{name}_bytes"].add("member")
     return found
@@ -141,6 +142,17 @@ def test_prometheus_looks_at_the_age_of_the_newest_backup(ages, limits, uptime, 
         for name in figures
         for node, figure in enumerate(figures[name], 1)
     ]
+    check_alerts(series, alerts, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("lags", "alerts"),
+    [(["Inf", 1], set()), (["Inf", 61], {"BalsadbStandbyBehind"}), (["Inf"], {"BalsadbStandbyBehind"})],
+    ids=["one node knows better", "behind", "no node knows"],
+)
+def test_prometheus_looks_at_the_least_lag_of_a_standby(lags, alerts, tmp_path):
+    name = 'balsadb_standby_lag_seconds{{job="balsadb", instance="db{}", member="4"}}'
+    series = [{"series": name.format(node), "values": f"{lag} " * 11} for node, lag in enumerate(lags, 1)]
     check_alerts(series, alerts, tmp_path)
 
 

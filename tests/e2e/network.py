@@ -55,8 +55,8 @@ class Network:
         require("ip")
         if os.geteuid() != 0:
             lacks("root")
-        self._switch = Namespace()
-        self._switch.run("ip link add switch type bridge && ip link set switch up")
+        self.switch = Namespace()
+        self.switch.run("ip link add switch type bridge && ip link set switch up")
         self.machines = {name: Namespace() for name in names}
         hosts = "127.0.0.1 localhost\n"
         net, suffix = ("fd77::", "/64 nodad") if ipv6 else (f"{NET}.", "/24")
@@ -67,7 +67,7 @@ class Network:
             table = directory / (f"hosts-of-{name}" if like_debian else "hosts")
             if like_debian:
                 table.write_text(hosts.replace(f"{NET}.{number} ", "127.0.1.1 "))
-            self._switch.run(
+            self.switch.run(
                 f"ip link add port{number} type veth peer name eth0 netns {machine.pid}"
                 f" && ip link set port{number} master switch up"
             )
@@ -80,5 +80,5 @@ class Network:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for namespace in (*self.machines.values(), self._switch):
+        for namespace in (*self.machines.values(), self.switch):
             namespace.close()

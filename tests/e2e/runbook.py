@@ -86,7 +86,7 @@ class Operator:
         self._word = ""
         for name, machine in self._machines.items():
             if name != DESK:
-                (machine.directory / "balsadb.toml").write_text(self._resolve(self._settings(name), name))
+                (machine.directory / "balsadb.toml").write_text(self.resolve(self._settings(name), name))
 
     def _make_environment(self) -> dict[str, str]:
         programs = self._directory / "bin"
@@ -103,7 +103,7 @@ class Operator:
         text = settings(TEXT).get(name) or settings(TEXT)["db1"].replace('name = "db1"', f'name = "{name}"')
         return text.replace("db1,db2,db3", "db1,db2,db3,db4") if name == "db4" else text
 
-    def _resolve(self, text: str, machine: str) -> str:
+    def resolve(self, text: str, machine: str) -> str:
         """Put what is here in the place of the page's paths, times and words."""
         text = re.sub(r"\b(db\d):/etc/balsadb", rf"{self._directory}/\g<1>", text)
         text = re.sub(r"\b(db\d):/var/lib/balsadb", rf"{self._directory}/\g<1>/data", text)
@@ -120,7 +120,7 @@ class Operator:
     def do(self, step: Step) -> None:
         """Do a step of any kind."""
         if assigned := re.fullmatch(r"export (\w+)=(\S+)", step.command):
-            value = self._resolve(assigned[2], step.machine)
+            value = self.resolve(assigned[2], step.machine)
             self._environment[assigned[1]] = value.replace("~", self._environment["HOME"])
         elif unit := re.fullmatch(r"systemctl (\w+) balsadb", step.command):
             self._systemctl(unit[1], self._machines[step.machine])
@@ -137,7 +137,7 @@ class Operator:
 
     def run(self, step: Step) -> str:
         """Run a command in a shell, check its status and its output, and return that."""
-        command = self._resolve(step.command, step.machine)
+        command = self.resolve(step.command, step.machine)
         machine = self._machines[step.machine or DESK]
         # `timeout` ends the shell's children too.
         done = subprocess.run(
@@ -152,7 +152,7 @@ class Operator:
         print(time.strftime("%X"), said)
         assert done.returncode in step.statuses, f"status {done.returncode} of {said}"
         for line in step.shown:
-            assert self._shows(self._resolve(line, step.machine), done.stdout), (
+            assert self._shows(self.resolve(line, step.machine), done.stdout), (
                 f"{line!r} is not in the output of {said}"
             )
         if word := WORD.search(done.stdout):

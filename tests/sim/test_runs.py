@@ -23,6 +23,7 @@ from balsadb.sim.faults import (
     draw_for_searches,
 )
 from balsadb.sim.runs import Kind, describe, plan_of, run_many, run_seed
+from balsadb.sim.standbys import Standbys
 from balsadb.sim.workloads.clerks import ClerkClient
 from balsadb.sim.world import World
 
@@ -42,6 +43,16 @@ def test_nor_do_the_reads_that_clients_confirm():
     outcome, world = run_seed(2, plan_of(2, draw_for_confirmed_reads, 1))
     assert outcome.kind is Kind.PASSED, describe(outcome)
     assert all(client.confirmed for client in world.clients if isinstance(client, ClerkClient))
+
+
+@pytest.mark.oracle
+def test_nor_does_a_standby():
+    world = World(0, FaultPlan(standbys=True, clogs=30.0, pauses=30.0))
+    standbys = Standbys(world)
+    standbys.begin()
+    world.run()
+    assert world.newest_configuration().standbys
+    assert standbys.lags.judged > 100
 
 
 @pytest.mark.slow

@@ -53,4 +53,21 @@ MEMBERSHIP = (
         "raft/test_membership.py::test_a_leader_that_leaves_hands_over_to_a_node_that_stays",
         ("raft.handover:_best", "if peer.id in core.configuration.voters and", "if peer.votes and"),
     ),
+    scripted(
+        "writes wait for a standby",
+        "M7",
+        "replica/test_standby.py::test_no_write_waits_for_a_standby_that_is_behind",
+        (
+            "replica.recovery.reports:Reports._counts",
+            " and node not in self._node.core.configuration.standbys",
+            "",
+        ),
+    ),
+    mutant(
+        "a standby takes a heartbeat for proof that it has all writes",
+        "M7",
+        20,
+        ("replica.cluster.standby:StandbyLag.tick", "node.time_ms - stale_ms", "node.time_ms"),
+        focus={"standbys": True, "clock_drift": 0.0},
+    ),
 )

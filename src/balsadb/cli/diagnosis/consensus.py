@@ -104,15 +104,13 @@ def lags(cluster: Cluster) -> Iterator[Finding]:
 def standbys(cluster: Cluster) -> Iterator[Finding]:
     """Say how far each standby is behind."""
     for node, lag_ms in cluster.standby_lags.items():
-        what = f"the standby, node {node}, is {spell_lag(lag_ms)}"
-        if lag_ms is not None and lag_ms <= STANDBY_LAG_MS_MAX:
-            yield Finding(Severity.NOTE, what, "A loss of all voters would cost the writes of that time.")
-        else:
-            remedy = (
-                "A loss of all voters would cost the writes of that time. Check that it runs, and that its "
-                "link, its CPU and its disk keep up with the writes."
-            )
-            yield Finding(Severity.WARNING, what, remedy)
+        is_close = lag_ms is not None and lag_ms <= STANDBY_LAG_MS_MAX
+        check = "" if is_close else " Check that it runs, and that its link and its machine keep up."
+        yield Finding(
+            Severity.NOTE if is_close else Severity.WARNING,
+            f"the standby, node {node}, is {spell_lag(lag_ms)}",
+            f"A loss of all voters would cost the writes of that time.{check}",
+        )
 
 
 def elections(cluster: Cluster) -> Iterator[Finding]:
