@@ -86,9 +86,9 @@ lock: | $(BIN)/pip
 	$(BIN)/uv pip compile --quiet pyproject.toml $(addprefix --extra=,compiler check test dev) --universal \
 		--python-version 3.14 --no-annotate --custom-compile-command 'make lock' $(if $(UPGRADE),--upgrade) -o $(LOCK)
 
-# A three-node cluster on this machine; Ctrl-C ends it.
+# A three-node cluster on this machine; Ctrl-C ends it. BASE_PORT=7101 moves its ports.
 run: $(READY)
-	$(BIN)/balsadb demo
+	$(BIN)/balsadb demo $(if $(BASE_PORT),--base-port $(BASE_PORT))
 
 # Before every commit: lint, types and every fast test. ONLY=kv runs the fast tests of one folder, and nothing else.
 quick: $(if $(ONLY),,check) $(TEST)

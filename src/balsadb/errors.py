@@ -116,7 +116,7 @@ class SessionExpired(OutcomeUnknown):
 
 
 class ReplyLost(ClientError):
-    """The operation took effect exactly once, but its reply was too large to be stored for a retry."""
+    """The operation took effect exactly once, but the retry could not be given its reply."""
 
 
 class LeaseLost(ClientError):
