@@ -13,8 +13,9 @@ from balsadb.raft.entry import encode_entry
 from balsadb.raft.membership import Denial, planned, with_standbys
 from balsadb.raft.messages import Append, AppendResponse
 from balsadb.raft.types import Configuration, EntryKind, Member
+from balsadb.replica.cluster.changes import STANDBY_WITH_SHARDS
 from balsadb.replica.messages import ApplyReport
-from balsadb.replica.requests.refusals import STANDBY_WITH_SHARDS, UNFINISHED
+from balsadb.replica.requests.refusals import UNFINISHED
 from replica.rig import WALL_MS, Rig
 from replica.test_changes import ask, bring
 from replica.test_following import do

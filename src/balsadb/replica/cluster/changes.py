@@ -21,7 +21,7 @@ from balsadb.raft.node import Node
 from balsadb.raft.types import NO_NODE, Configuration, Member, NodeId
 from balsadb.replica.cluster.transfers import Transfers
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
-from balsadb.replica.requests.refusals import STANDBY_WITH_SHARDS, UNFINISHED
+from balsadb.replica.requests.refusals import UNFINISHED
 from balsadb.replica.requests.request import Command, Request
 from balsadb.util.address import format_address, parse_address
 
@@ -44,6 +44,9 @@ ACCEPTED: Final = Status(
     b"ACCEPTED the change has begun and goes on by itself; RAFT MEMBERS shows how far it is"
 )
 GIVEN_UP: Final = ErrorReply(b"ERR another change has taken the place of this one")
+STANDBY_WITH_SHARDS: Final = ErrorReply(
+    b"ERR a cluster can have shards or standbys, but not both; docs/standby.md has the reason"
+)
 OPEN: Final = ErrorReply(
     b"UNKNOWN the deadline passed with the outcome open; look at RAFT MEMBERS", by_node=True
 )

@@ -115,9 +115,6 @@ UNFINISHED: Final = ErrorReply(
     b"ERR the command needs a newer feature level: upgrade all nodes, and run balsadb upgrade finish",
     by_node=True,
 )
-STANDBY_WITH_SHARDS: Final = ErrorReply(
-    b"ERR a cluster can have shards or standbys, but not both; docs/standby.md has the reason", by_node=True
-)
 NOT_LEADER: Final = ErrorReply(
     b"TRYAGAIN only the leader finishes an upgrade; nothing was done", by_node=True
 )

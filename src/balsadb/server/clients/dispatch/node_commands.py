@@ -19,7 +19,7 @@ from balsadb.kv.commands.table import COMMANDS, Command
 from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.reply import OK, Reply, Status
 from balsadb.kv.protocol.wrappers import OWN_SLOTS, SLOTS_READ
-from balsadb.replica.requests.refusals import STANDBY_WITH_SHARDS
+from balsadb.replica.cluster.changes import STANDBY_WITH_SHARDS
 from balsadb.replica.requests.relayed import AWAIT_SUBSCRIPTIONS
 from balsadb.server.clients.commands import acl, run
 from balsadb.server.clients.commands.clerk import begin_resume
