@@ -13,9 +13,9 @@ from kit.waiting import wait_until
 
 
 @contextlib.contextmanager
-def real_redis(directory: Path, *options: str) -> Iterator[int]:
+def real_redis(directory: Path, *options: str, program: str = "redis-server") -> Iterator[int]:
     """Run a Redis that keeps nothing, and yield its port."""
-    program = require("redis-server")
+    program = require(program)
     port = free_port()
     settings = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]
     settings += ["--dir", str(directory), "--logfile", str(directory / "log"), *options]

@@ -205,9 +205,9 @@ def test_a_user_who_is_deleted_and_made_again_is_a_different_user(ruled):
     ruled.set_user("alice", "on +@all ~*")
     former = ruled.who("alice")
     assert ruled.run("ACL.DELUSER alice nobody", "default") == 1
-    assert ruled.machine.users.find(*former).refuse([b"GET", b"a"]) is not None
+    assert ruled.machine.users.find(*former).refuse([b"GET", b"a"], 0) is not None
     ruled.set_user("alice", "on +@all ~*")
-    assert plain(ruled.machine.users.find(*former).refuse([b"GET", b"a"])) == GONE
+    assert plain(ruled.machine.users.find(*former).refuse([b"GET", b"a"], 0)) == GONE
     assert ruled.run("SET a 1") == "+OK"
 
 
@@ -364,18 +364,18 @@ def test_a_user_without_permissions_may_run_no_subcommand():
         for one in command.subcommands
     ]
     assert [b"RAFT", b"FINISH"] in calls
-    assert [argv for argv in calls if nobody.refuse(argv) is None] == []
+    assert [argv for argv in calls if nobody.refuse(argv, 0) is None] == []
 
 
 def test_scripts_at_level_5_do_not_know_that_finish_needs_a_permission():
     """A node of 0.5.0 beside this one would diverge."""
-    assert Permissions(b"alice", [], []).refuse([b"RAFT", b"FINISH"], 5) is None
+    assert Permissions(b"alice", [], []).refuse([b"RAFT", b"FINISH"], 0, 5) is None
 
 
 def test_an_exec_inside_once_needs_its_permission():
     wrapped = words("ONCE id 1 1 exec")
-    assert plain(Permissions(b"alice", [b"+multi"], []).refuse(wrapped)) == no("exec")
-    assert Permissions(b"alice", [b"+multi", b"+exec"], []).refuse(wrapped) is None
+    assert plain(Permissions(b"alice", [b"+multi"], []).refuse(wrapped, 0)) == no("exec")
+    assert Permissions(b"alice", [b"+multi", b"+exec"], []).refuse(wrapped, 0) is None
 
 
 # ------------------------------------------------------------------ checkpoints, digests, formats
@@ -437,8 +437,8 @@ def test_a_script_that_only_reads_has_the_rights_of_its_user(ruled):
 
 
 def test_what_not_all_members_know_is_named_by_no_right_and_no_script(fed):
-    assert Permissions(b"u", [b"+cluster|slots"], []).refuse([b"SENTINEL", b"MASTERS"]) is None
-    assert Permissions(b"u", [b"+@all", b"-cluster"], []).refuse([b"SENTINEL", b"MASTERS"]) is not None
+    assert Permissions(b"u", [b"+cluster|slots"], []).refuse([b"SENTINEL", b"MASTERS"], 0) is None
+    assert Permissions(b"u", [b"+@all", b"-cluster"], []).refuse([b"SENTINEL", b"MASTERS"], 0) is not None
     assert is_known(b"cluster", NEWEST)
     assert not is_known(b"sentinel", NEWEST)
     script = b"return redis.pcall('sentinel', 'myid')"

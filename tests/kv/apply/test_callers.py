@@ -52,10 +52,10 @@ def test_a_long_entry_has_the_checksum_that_0_5_0_computes(database, prefix, che
 @pytest.mark.parametrize("patterns", ["~*", "~a*", "%R~a* %W~a*", "~a*c", "~a", "~a\\*", ""])
 @pytest.mark.parametrize("rules", ["+@all", "+@read", "+@all -once -exec -set"])
 def test_the_table_of_ordinary_commands_allows_nothing_that_the_rules_forbid(rules, patterns):
-    permissions = Permissions(b"alice", words(rules), words(patterns))
+    permissions = Permissions(b"alice", words(rules), words(patterns), databases=[0])
     for name, command in COMMANDS.items():
         for first in b"ab", b"b", b"1":
             argv = [name, first, *[b"b"] * (abs(command.arity) - 2)]
             for sent in argv, [*argv, b"b", b"b"], [b"ONCE", b"id", b"1", b"1", *argv]:
-                for level in 3, 5:
-                    assert permissions.refuse(sent, level) == permissions._find_refusal(sent, level)
+                for where in (0, 3), (0, 5), (0, 8), (1, 8):  # the database and the level
+                    assert permissions.refuse(sent, *where) == permissions._find_refusal(sent, *where)

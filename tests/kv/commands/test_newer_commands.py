@@ -76,6 +76,6 @@ def test_the_digest_of_a_long_edited_string_is_that_of_its_bytes(fed):
 def test_a_condition_on_the_value_needs_the_permission_to_read():
     writer = Permissions(b"writer", [b"+@all"], [b"%W~*"])
     for line in ("SET a 1 IFNE 2", "SET a 1 IFDEQ 2", "DELEX a IFEQ 1", "DELIFEQ a 1"):
-        assert writer.refuse(words(line)) is not None
-    assert writer.refuse(words("DELEX a")) is None
-    assert writer.refuse(words("SET a 1 IFNE 2"), 3) is None  # older members get to the syntax error
+        assert writer.refuse(words(line), 0) is not None
+    assert writer.refuse(words("DELEX a"), 0) is None
+    assert writer.refuse(words("SET a 1 IFNE 2"), 0, 3) is None  # older members get to the syntax error

@@ -11,7 +11,7 @@ USERS = (
         20,
         (
             "kv.apply.execution:Execution._forbids",
-            "account.refuse(argv, self._space.features.level)",
+            "account.refuse(argv, space.database, space.features.level)",
             "None",
         ),
         focus=WITH_USERS,
@@ -37,7 +37,7 @@ USERS = (
         "command permissions are not checked",
         "S7",
         "kv/apply/test_acl.py::test_a_new_user_may_do_nothing",
-        ("kv.apply.permissions:Permissions._find_refusal", "if name not in self._allowed:", "if False:"),
+        ("kv.apply.permissions:Permissions._refuse_named", "if name not in self._allowed:", "if False:"),
     ),
     scripted(
         "any password is accepted",

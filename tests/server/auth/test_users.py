@@ -276,7 +276,7 @@ def test_a_blank_in_a_pattern_is_refused_and_can_be_written(blank):
 
 WORDS = (
     "on off nopass &* &a resetchannels +@all -@all +get -config|get +config +@read -@write ~* %R~* %W~* "
-    f"%W~a ~a resetkeys #scrypt:{'0' * 32}:{'1' * 64}"
+    f"%W~a ~a resetkeys db=1,3 db=0,99 alldbs resetdbs #scrypt:{'0' * 32}:{'1' * 64}"
 )
 MODIFIERS = st.one_of(
     st.sampled_from(WORDS.encode().split()),
@@ -288,7 +288,7 @@ MODIFIERS = st.one_of(
 
 def at_node(users: Users, is_open: bool = False) -> SimpleNamespace:
     """Accounts of a node, as far as a change of users looks at them."""
-    return SimpleNamespace(users=users, open=is_open, salt=SALT)
+    return SimpleNamespace(users=users, open=is_open, salt=SALT, lacks_database_rules=False)
 
 
 def split(line: bytes) -> list[bytes]:
@@ -309,8 +309,8 @@ def test_every_line_of_acl_list_makes_the_same_user_again(modifiers):
     assert list_users(SimpleNamespace(state=SimpleNamespace(users=again)), []) == lines
     for key in (b"a", b"a b", b"x20", b"\\x20", b" ", b"\0", "\u00a0".encode()):
         for argv in ([b"GET", key], [b"SET", key, b"1"], [b"PUBLISH", key, b"1"], [b"CONFIG", b"GET", b"x"]):
-            assert again.get(b"alice").permissions.refuse(argv) == users.get(b"alice").permissions.refuse(
-                argv
+            assert again.get(b"alice").permissions.refuse(argv, 1) == users.get(b"alice").permissions.refuse(
+                argv, 1
             )
 
 

@@ -129,7 +129,7 @@ def test_heartbeat_is_refused_in_a_transaction_and_hidden_from_monitors(server):
 
 
 def test_a_user_without_permissions_may_ask_for_heartbeats():
-    assert Permissions(b"ada", [], []).refuse([b"heartbeat"]) is None
+    assert Permissions(b"ada", [], []).refuse([b"heartbeat"], 0) is None
 
 
 def test_a_command_that_the_node_had_no_memory_for_stops_the_later_ones(server):

@@ -31,7 +31,7 @@ class FakeNode:
         self.tracking = Tracking(
             lambda client, data, changes: self.sent[client.id].append(data),
             self.clients.get,
-            lambda client, key: key not in self.secret,
+            lambda client, key, name: key not in self.secret,
             self.switch,
         )
 
@@ -161,7 +161,7 @@ def test_prefixes_are_told_together_without_keys_that_the_client_may_not_see(nod
 def test_the_clients_of_a_user_share_a_broadcast_and_its_permission_checks():
     checked, sent = [], {}
 
-    def may_see(client, key):
+    def may_see(client, key, name):
         checked.append(client.user)
         return client.user == b"ada" or key != b"secret"
 

@@ -274,7 +274,7 @@ def test_nonsense_is_refused_with_a_sentence(tmp_path):
 def test_where_clients_need_a_password_the_dashboard_has_a_log_in(tmp_path, password_file):
     async def test(node, page) -> None:
         told = {"user": None, "login": True, "reads_only": False, "member_changes": [], "problem": None}
-        told["database"] = 0
+        told |= {"database": 0, "databases": [*range(16)]}
         assert await page.session() == told
         assert await page.run("PING") == b"401"
         assert (await page.post("commands", {"nonsense": 1}))[0] == 401  # it is not even read

@@ -51,6 +51,8 @@ class Transaction:
         """Those of them whose shard the core must check."""
         self.select: list[bytes] | None = None
         """The last valid SELECT, which stays in effect after EXEC; an invalid one if there is no other."""
+        self._queued_select: list[bytes] = []
+        """The last valid SELECT that a node has queued, encoded. It decides what later commands may do."""
         self.is_begun = False
         """True once the client has the reply to MULTI."""
         self.is_discarded = False
@@ -102,6 +104,7 @@ class Transaction:
         """Return a command that gets the replies which the client expects, and runs nothing."""
         unanswered = self._unanswered()
         lead = [MULTI, *_watching(watched if self.select else {})]  # a node refuses SELECT after WATCH
+        lead += self._queued_select
         self._multi_at = 0
         return _ending(
             Kind.READ, lead + [encode_command(argv) for argv in unanswered], [b"CLERK", b"DISCARD"]
@@ -147,6 +150,9 @@ class Transaction:
         if unanswered and is_discard(unanswered[-1]):
             self.is_discarded = replies[-1] == OK
             self.commands.pop()  # if it was refused, it must not end a later attempt midway
+        for argv, reply in zip(unanswered, replies, strict=True) if self.select else ():
+            if reply == _QUEUED and routes.name_of(argv[0]) == b"SELECT" and is_database(argv[-1]):
+                self._queued_select = [encode_command(argv)]
         self._has_failed = self._has_failed or any(fails_transaction(reply) for reply in replies)
         replies = replies if self.is_begun else [multi, *replies]
         shown, self._shown, self.is_begun = self._shown, [], True

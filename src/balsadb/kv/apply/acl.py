@@ -19,6 +19,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
+from balsadb.kv.apply.confinement import is_database_rule, read_databases
 from balsadb.kv.apply.permissions import READ, WRITE, Permissions, goes_with, is_known, split_pattern
 from balsadb.kv.commands.table import is_too_new, lookup, wrong_arity
 from balsadb.kv.protocol.errors import (
@@ -63,7 +64,7 @@ class Account:
 
     def __init__(self, user: User) -> None:
         self.user = user
-        self.permissions = Permissions(user.name, user.rules, user.patterns, user.channels)
+        self.permissions = Permissions(user.name, user.rules, user.patterns, user.channels, user.databases)
 
     @property
     def reads_all_keys(self) -> bool:
@@ -78,9 +79,9 @@ class Account:
         """Tell whether the user's key patterns allow reading a key, or with `writes` changing it."""
         return self.permissions.may_use(key, WRITE if writes else READ)
 
-    def refuse(self, argv: Sequence[bytes], level: int = NEWEST) -> ErrorReply | None:
-        """Return the error reply if the user's ACL permissions forbid a command; None if they allow it."""
-        return self.permissions.refuse(argv, level) if self.user.on else USER_GONE
+    def refuse(self, argv: Sequence[bytes], database: int, level: int = NEWEST) -> ErrorReply | None:
+        """Return the error reply if the user may not run a command in a database; None if the user may."""
+        return self.permissions.refuse(argv, database, level) if self.user.on else USER_GONE
 
 
 class _Stored(msgspec.Struct, array_like=True, frozen=True):
@@ -133,17 +134,17 @@ class Users:
         account = self._accounts.get(name)
         return account if account is not None and account.user.born == born else Account(User(name, born))
 
-    def may(self, caller: AccountView | None, argv: list[bytes], level: int = NEWEST) -> bool | None:
+    def may(self, caller: AccountView | None, argv: list[bytes], database: int, level: int) -> bool | None:
         """Tell whether `caller` has the ACL permissions for a command; None if the command is unknown."""
         command = lookup(argv[0])
         if command is None or is_too_new(argv[0], level):
             return None
         if command.name == b"CLERK" and not features_at(level).free_sessions:
             return None  # a node answers it at any level, but older members don't know it
-        return caller is None or caller.refuse(argv, level) is None
+        return caller is None or caller.refuse(argv, database, level) is None
 
-    def dry_run(self, name: bytes, argv: list[bytes], level: int) -> Reply:
-        """Return the reply of ACL DRYRUN."""
+    def dry_run(self, name: bytes, argv: list[bytes], database: int, level: int) -> Reply:
+        """Return the reply of ACL DRYRUN, on a connection that has selected `database`."""
         account = self._accounts.get(name)
         if account is None and name != DEFAULT:
             return ErrorReply(b"ERR User '%b' not found" % shown(name))
@@ -152,7 +153,7 @@ class Users:
             return ErrorReply(b"ERR Command '%b' not found" % shown(argv[0]))
         if not command.check_arity(len(argv)):
             return wrong_arity(command.name)
-        return OK if account is None else account.permissions.explain(command, argv, level)
+        return OK if account is None else account.permissions.explain(command, argv, database, level)
 
     def load(self, data: bytes) -> None:
         """Replace all users with the serialized `data`. Raises LocalFault if it is corrupt."""
@@ -209,9 +210,13 @@ def decode_users(data: bytes) -> list[User]:
 
 
 def _encode(salt: bytes, accounts: dict[bytes, Account]) -> bytes:
-    # Omit an empty channel list, so that the bytes match those of versions without channel permissions.
-    users = [msgspec.structs.astuple(account.user) for account in accounts.values()]
-    return _ENCODER.encode((salt, [user if user[-1] else user[:-1] for user in users]))
+    return _ENCODER.encode((salt, [_fields(account.user) for account in accounts.values()]))
+
+
+def _fields(user: User) -> tuple[object, ...]:
+    """Omit the last fields while they are unused, so that the bytes match those of versions without them."""
+    fields = msgspec.structs.astuple(user)
+    return fields if user.databases is not None else fields[:-1] if user.channels else fields[:-2]
 
 
 class Draft:
@@ -223,12 +228,12 @@ class Draft:
         self._name, self._born = user.name, user.born
         self._on, self._nopass = user.on, user.nopass
         self._passwords, self._rules, self._patterns = [*user.passwords], [*user.rules], [*user.patterns]
-        self._channels = [*user.channels]
+        self._channels, self._databases = [*user.channels], user.databases
 
     def user(self) -> User:
         """Return the modified user."""
         lists = tuple(self._passwords), tuple(self._rules), tuple(self._patterns), tuple(self._channels)
-        return User(self._name, self._born, self._on, self._nopass, *lists)
+        return User(self._name, self._born, self._on, self._nopass, *lists, self._databases)
 
     def modify(self, modifier: bytes) -> bytes | None:
         """Apply one modifier of ACL SETUSER, or return Redis' message for what is wrong with it."""
@@ -245,7 +250,12 @@ class Draft:
             return None
         if sign == b"&":
             return self._channel(modifier[1:])
-        match modifier.lower():
+        if is_database_rule(modifier) and features_at(self._level).database_rules:
+            return self._confine(modifier)
+        return self._keyword(modifier.lower())
+
+    def _keyword(self, word: bytes) -> bytes | None:
+        match word:
             case b"on":
                 self._on = True
             case b"off":
@@ -269,8 +279,16 @@ class Draft:
             case b"reset":
                 self._on = self._nopass = False
                 self._passwords, self._rules, self._patterns, self._channels = [], [], [], []
+                self._databases = None
             case _:
                 return b"Syntax error"
+        return None
+
+    def _confine(self, rule: bytes) -> bytes | None:
+        databases = read_databases(rule)
+        if isinstance(databases, bytes):
+            return databases
+        self._databases = databases
         return None
 
     def _command(self, sign: bytes, name: bytes) -> bytes | None:

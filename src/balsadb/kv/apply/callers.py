@@ -70,15 +70,25 @@ class Callers:
             space.select(min(database, DATABASES - 1))
 
 
-def visible_reply(account: AccountView, commands: list[list[bytes]], reply: Reply) -> Reply:
+def visible_reply(account: AccountView, database: int, commands: list[list[bytes]], reply: Reply) -> Reply:
     """Withhold the stored reply of a retried ONCE if the user has since lost the command's ACL permission."""
     name = commands[0][0] if commands[0] else b""
-    if name == ONCE_EXEC and isinstance(reply, list):
-        return [_withhold(account, *pair) for pair in zip(commands[1:], reply, strict=False)]
-    return _withhold(account, unwrap_once(commands[0]), reply) if is_once(name) else reply
+    if name != ONCE_EXEC or not isinstance(reply, list):
+        return _withhold(account, database, unwrap_once(commands[0]), reply) if is_once(name) else reply
+    replies: list[Reply] = []
+    for argv, one in zip(commands[1:], reply, strict=False):
+        replies.append(_withhold(account, database, argv, one))
+        if has_selected(argv, one):
+            database = int(argv[1])
+    return replies
 
 
-def _withhold(account: AccountView, argv: list[bytes], reply: Reply) -> Reply:
-    if isinstance(reply, (Status, ErrorReply)) or account.refuse(argv) is None:
+def has_selected(argv: list[bytes], reply: Reply) -> bool:
+    """Tell whether a command of a transaction is a SELECT that has succeeded."""
+    return len(argv) == 2 and isinstance(reply, Status) and argv[0].upper() == b"SELECT"
+
+
+def _withhold(account: AccountView, database: int, argv: list[bytes], reply: Reply) -> Reply:
+    if isinstance(reply, (Status, ErrorReply)) or account.refuse(argv, database) is None:
         return reply
     return REPLY_WITHHELD

@@ -239,9 +239,10 @@ class Execution:
     def _forbids(self, account: AccountView, argv: list[bytes], replies: list[Reply]) -> bool:
         """Tell whether a user lacks the permission for the next command; if so, add its reply (rule S7)."""
         # A transaction's header needs no permission, because each of its commands is checked when it runs.
-        if (argv and argv[0] in _HEADERS) or (self.skips and self._verdicts(self._space.position)):
+        space = self._space
+        if (argv and argv[0] in _HEADERS) or (self.skips and self._verdicts(space.position)):
             return False
-        refusal = account.refuse(argv, self._space.features.level)
+        refusal = account.refuse(argv, space.database, space.features.level)
         if refusal is not None:
             replies.append(ErrorReply(refusal.text, by_node=True))
         return refusal is not None
@@ -294,7 +295,9 @@ class Execution:
         if type(reply) is not int:
             space.spent += charged_size(space, reply)
         account = space.caller
-        return reply if account is None else visible_reply(account, commands[start:following], reply)
+        if account is None:
+            return reply
+        return visible_reply(account, space.database, commands[start:following], reply)
 
     # ------------------------------------------------------------ commands that raise
 

@@ -1,7 +1,7 @@
 """A user's permissions, as in Redis' ACL: commands by name and category, keys and channels by pattern.
 
-A check uses only the command's name and its key arguments. An unknown command or one with a wrong arity
-passes the check, because it is rejected later and never runs.
+A check uses only the command's name, its arguments and the selected database. An unknown command or one with
+a wrong arity passes the check, because it is rejected later and never runs.
 """
 
 from __future__ import annotations
@@ -9,11 +9,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from balsadb.kv.apply.confinement import EVERY_DATABASE, NO_DATABASE, closed_by, named_databases
 from balsadb.kv.commands.conditions import CONDITIONS
 from balsadb.kv.commands.spec import CATEGORIES, MODULE_CATEGORIES, Command
 from balsadb.kv.commands.table import COMMANDS, is_too_new, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE
-from balsadb.kv.protocol.errors import NO_CHANNEL_PERMISSION, NO_KEY_PERMISSION, no_permission
+from balsadb.kv.protocol.errors import (
+    NO_CHANNEL_PERMISSION,
+    NO_DATABASE_PERMISSION,
+    NO_KEY_PERMISSION,
+    no_permission,
+)
 from balsadb.kv.protocol.features import NEWEST, UNSHARED, features_at
 from balsadb.kv.protocol.glob import Glob
 from balsadb.kv.protocol.limits import NAME_BYTES_MAX
@@ -114,11 +120,25 @@ SETRANGE STRLEN SUBSTR TIME TOUCH TTL TYPE UNLINK UNWATCH WATCH
 _ORDINARY: Final = {
     spelling: (command.name, (len(command.specs), command.first_key, command.last_key) == (1, 1, 1))
     for command in COMMANDS.values()
-    if command.specs and not (command.subcommands or command.name in _MEANT or command.name in _CHANNELS)
+    if command.specs
+    and not (command.subcommands or command.name in _MEANT or command.name in _CHANNELS)
+    and command.name not in (b"COPY", b"MOVE")
     for spelling in (command.name, command.name.lower())
 }
-"""The commands that need only the permission of their name, and access to their keys. Each comes with that
-name, and with whether its only key is its first argument."""
+"""The commands that need only the permission of their name, and access to their keys in the selected
+database. Each comes with that name, and with whether its only key is its first argument."""
+_IN_SELECTED: Final = frozenset(
+    [name for name, categories in NAMES.items() if categories & {b"keyspace", b"read", b"write"}]
+    + [one.name for one in COMMANDS.values() if any(b"not_key" not in spec.access for spec in one.specs)]
+) - {b"SWAPDB"}
+"""The permissions that also need the selected database."""
+_IN_OTHER: Final = {
+    b"FLUSHALL": EVERY_DATABASE,
+    BACKUP: EVERY_DATABASE,
+    b"CLUSTER|COUNTKEYSINSLOT": 0,
+    b"CLUSTER|GETKEYSINSLOT": 0,
+}
+"""The permissions that need a certain database, whichever is selected."""
 _ONCE: Final = ONCE  # a module-level alias: mypyc looks up an imported name on every use
 
 
@@ -169,7 +189,9 @@ class Permissions:
     __slots__ = (
         "_all_keys",
         "_allowed",
+        "_allowed_in",
         "_channels",
+        "_closed",
         "_patterns",
         "_prefixes",
         "_split",
@@ -178,7 +200,12 @@ class Permissions:
     )
 
     def __init__(
-        self, user: bytes, rules: Iterable[bytes], patterns: Iterable[bytes], channels: Iterable[bytes] = ()
+        self,
+        user: bytes,
+        rules: Iterable[bytes],
+        patterns: Iterable[bytes],
+        channels: Iterable[bytes] = (),
+        databases: Iterable[int] | None = None,
     ) -> None:
         """Compile command `rules`, such as `+@read` and `-get`, and key `patterns`, such as `~app:*`."""
         self._user = user
@@ -193,6 +220,11 @@ class Permissions:
                 allowed -= commands_of(rule[1:])
                 denied.update(() if rule == b"-@all" else commands_of(rule[1:]))
         self._allowed = frozenset(allowed)
+        self._closed = closed_by(databases)
+        self._allowed_in = [
+            self._allowed if self.may_enter(number) else frozenset() for number in range(NO_DATABASE + 1)
+        ]
+        """`_allowed` for each database that is open, so that one lookup checks an ordinary command."""
         self.wraps_exec = ONCE in allowed and EXEC not in denied
         """True if `+once` suffices for a transaction in a session, as in 0.4.0: no rule takes EXEC away."""
         self._split = [split_pattern(pattern) for pattern in patterns]
@@ -204,19 +236,19 @@ class Permissions:
         """The user may read and write all keys that start with one of these."""
         self._channels = {pattern: Glob(pattern) for pattern in channels}
 
-    def refuse(self, argv: Sequence[bytes], level: int = NEWEST) -> ErrorReply | None:
-        """Return the NOPERM error if the user may not run a command; None if the user may."""
+    def refuse(self, argv: Sequence[bytes], database: int, level: int = NEWEST) -> ErrorReply | None:
+        """Return the NOPERM error if the user may not run a command in a database; None if the user may."""
         if len(argv) > 1 and (ordinary := _ORDINARY.get(argv[0])) is not None:
             has_keys = self._all_keys or (ordinary[1] and argv[1].startswith(self._prefixes))
-            if has_keys and ordinary[0] in self._allowed:
+            if has_keys and ordinary[0] in self._allowed_in[database]:
                 return None
         elif len(argv) > HEADER_ARGUMENTS and argv[0] == _ONCE:
             is_ordinary = argv[HEADER_ARGUMENTS] in _ORDINARY  # it is checked when it runs
             if is_ordinary and features_at(level).free_sessions:
                 return None
-        return self._find_refusal(argv, level)
+        return self._find_refusal(argv, database, level)
 
-    def _find_refusal(self, argv: Sequence[bytes], level: int) -> ErrorReply | None:
+    def _find_refusal(self, argv: Sequence[bytes], database: int, level: int) -> ErrorReply | None:
         """Like `refuse`, for any command and any kind of pattern."""
         command = lookup(argv[0]) if argv else None
         name = _MEANT.get(argv[0] if command is None else command.name) if argv else None
@@ -228,12 +260,21 @@ class Permissions:
             if command.name in SESSION_COMMANDS and features_at(level).free_sessions:
                 # The state machine checks the command inside a ONCE, but never an EXEC.
                 is_exec = command.name == ONCE and argv[HEADER_ARGUMENTS][: len(EXEC) + 1].upper() == EXEC
-                return self.refuse([EXEC], level) if is_exec else None
+                return self.refuse([EXEC], database, level) if is_exec else None
             if command.name in (SLOTS_READ, SLOTS_WRITE):
-                return None if argv[2].upper().startswith(b"SLOTS.") else self.refuse(argv[2:], level)
+                return (
+                    None if argv[2].upper().startswith(b"SLOTS.") else self.refuse(argv[2:], database, level)
+                )
             name = name or _name_at(command, argv, level)
-        if name is None:
-            return None
+        return None if name is None else self._refuse_named(name, command, argv, database, level)
+
+    def _refuse_named(
+        self, name: bytes, command: Command | None, argv: Sequence[bytes], database: int, level: int
+    ) -> ErrorReply | None:
+        """Check a command that needs the permission `name`. An internal one may have no `command`."""
+        # A shard gets its users from home, which may reach the level first.
+        if self._closed and features_at(level).database_rules and self._leaves(name, argv, database):
+            return NO_DATABASE_PERMISSION
         if name not in self._allowed:
             return no_permission(self._user, name)
         if name == BACKUP and not self._all_keys:
@@ -246,18 +287,33 @@ class Permissions:
             return NO_CHANNEL_PERMISSION
         return None
 
-    def explain(self, command: Command, argv: Sequence[bytes], level: int) -> Reply:
+    def _leaves(self, name: bytes, argv: Sequence[bytes], database: int) -> bool:
+        """Tell whether a command would use a database that is closed to the user."""
+        used = _IN_OTHER.get(name, database if name in _IN_SELECTED else NO_DATABASE)
+        return not self.may_enter(used) or self.find_closed_database(name, argv) is not None
+
+    def may_enter(self, database: int) -> bool:
+        """Tell whether the user may use a database."""
+        return not self._closed >> database & 1
+
+    def find_closed_database(self, name: bytes, argv: Sequence[bytes]) -> bytes | None:
+        """Return a command's first argument that is a forbidden database; None if it has none."""
+        return next((word for word in named_databases(name, argv) if not self.may_enter(int(word))), None)
+
+    def explain(self, command: Command, argv: Sequence[bytes], database: int, level: int) -> Reply:
         """Return the reply of ACL DRYRUN for a valid call: OK, or the permission that is missing."""
-        refusal = self.refuse(argv, level)
+        refusal = self.refuse(argv, database, level)
         if refusal is None:
             return OK
-        if refusal is NO_KEY_PERMISSION:
-            what = b"'%b' key" % (self.find_closed_key(command, argv, level) or b"")
+        if refusal is NO_DATABASE_PERMISSION:
+            what = b"database %b" % (self.find_closed_database(command.name, argv) or argv[0])
+        elif refusal is NO_KEY_PERMISSION:
+            what = b"the '%b' key" % (self.find_closed_key(command, argv, level) or b"")
         elif refusal is NO_CHANNEL_PERMISSION:
-            what = b"'%b' channel" % (self.find_closed_channel(command, argv) or b"")
+            what = b"the '%b' channel" % (self.find_closed_channel(command, argv) or b"")
         else:
             return refusal.text.removeprefix(b"NOPERM ")
-        return b"User %b has no permissions to access the %b" % (self._user, what)
+        return b"User %b has no permissions to access %b" % (self._user, what)
 
     @property
     def reads_all_keys(self) -> bool:

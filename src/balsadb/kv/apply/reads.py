@@ -82,9 +82,10 @@ def _read_as(space: Keyspace, argv: list[bytes]) -> Reply:
         return _read_wrapped_transaction(space, argv)
     command = argv[HEADER_ARGUMENTS:]
     account = None if argv[1] == DEFAULT else space.state.users.find(argv[1], int(argv[2]))
-    if account is not None and (refusal := account.refuse(command)) is not None:
+    database = run_as_database(argv)
+    if account is not None and (refusal := account.refuse(command, database)) is not None:
         return refusal
-    space.select(run_as_database(argv))
+    space.select(database)
     space.caller = account  # if the command is a script, each command that it calls gets an ACL check
     reply = run_read(space, command)
     space.caller = None

@@ -196,7 +196,8 @@ def run_inside(space: Keyspace, argv: list[bytes], refusal: ErrorReply) -> Reply
                 return unknown_command(argv)
         if is_too_new(argv[0], features.level):
             return UNKNOWN_IN_SCRIPT if space.scripting else unknown_command(argv)
-    if space.caller is not None and (denied := space.caller.refuse(argv, features.level)) is not None:
+    caller = space.caller
+    if caller is not None and (denied := caller.refuse(argv, space.database, features.level)) is not None:
         return denied
     if space.scripting and (denied := _refuse_in_script(space, argv)) is not None:
         return denied

@@ -29,6 +29,7 @@ from msgspec.structs import replace
 from balsadb.kv.apply.abandoning import OUTDATED, abandon, without_restarts
 from balsadb.kv.apply.acl import decode_users
 from balsadb.kv.apply.background import SWEEPING
+from balsadb.kv.apply.confinement import NO_DATABASE
 from balsadb.kv.commands import acl
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.crossing import changes_catalog, end_catalog_change, set_map
@@ -315,7 +316,7 @@ def _run_as(space: Keyspace, shards: ShardMap, words: list[bytes]) -> Reply:
 
 def _change_catalog(space: Keyspace, user: bytes, born: int, command: list[bytes]) -> Reply:
     account = space.state.users.find(user, born)
-    refusal = None if account is None else account.refuse(command, space.features.level)
+    refusal = None if account is None else account.refuse(command, NO_DATABASE, space.features.level)
     try:
         return refusal or acl.WRITES.get(command[0], (function, 2))[0](space, command)
     except CommandFailed as refused:

@@ -8,6 +8,7 @@ from balsadb.kv.apply.owners import check_owners, count_stale_entries
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.own_keys import all_keys
 from balsadb.kv.store.databases import DATABASES
+from balsadb.kv.store.key_encoding import generation_of
 from balsadb.kv.store.structure import Flaw, check_expiry_index, check_structure
 
 
@@ -60,6 +61,10 @@ class Statistics:
     def has_search_index(self) -> bool:
         """Whether any database has a search index."""
         return self._space.databases.has_index
+
+    def database_of(self, name: bytes) -> int | None:
+        """Return the database that has a storage key; None if it was flushed since."""
+        return self._space.databases.find(generation_of(name))
 
     def keys(self, database: int = 0) -> Iterator[bytes]:
         """Yield all keys of a database in byte order."""

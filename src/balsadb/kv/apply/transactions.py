@@ -76,7 +76,8 @@ def run_transaction(
 
 def _configure(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the CONFIG.SET that ends a transaction. It can't be rolled back, so it follows the commit."""
-    if space.caller is not None and (denied := space.caller.refuse(argv, space.features.level)) is not None:
+    caller, level = space.caller, space.features.level
+    if caller is not None and (denied := caller.refuse(argv, space.database, level)) is not None:
         return denied
     if space.state.classes & FOLLOWED:
         # The change feed stays on. The client's node can't see to that, because a retry must have the same

@@ -53,7 +53,7 @@ def get_user(space: Keyspace, argv: list[bytes]) -> Reply:
     `nopass` means that the user `default` has no password on this node.
     """
     if argv[1] == b"default":
-        return _describe([b"on", *argv[2:]], [], b"+@all", b"~*", b"&*")
+        return _describe([b"on", *argv[2:]], [], b"+@all", b"~*", b"&*", None)
     account = space.state.users.get(argv[1])
     if account is None:
         return None
@@ -62,7 +62,12 @@ def get_user(space: Keyspace, argv: list[bytes]) -> Reply:
     if user.nopass:
         flags.append(b"nopass")
     return _describe(
-        flags, list(user.passwords), user.commands, b" ".join(_patterns(user)), b" ".join(_channels(user))
+        flags,
+        list(user.passwords),
+        user.commands,
+        b" ".join(_patterns(user)),
+        b" ".join(_channels(user)),
+        user.databases,
     )
 
 
@@ -76,8 +81,18 @@ def _channels(user: User) -> list[bytes]:
     return [b"&" + write_pattern(pattern) for pattern in user.channels]
 
 
+def _confinement(databases: tuple[int, ...]) -> bytes:
+    """Return the rule that confines a user to some databases; empty if there are none."""
+    return b"db=" + b",".join([b"%d" % number for number in databases]) if databases else b""
+
+
 def _describe(
-    flags: list[Reply], passwords: list[Reply], commands: bytes, keys: bytes, channels: bytes
+    flags: list[Reply],
+    passwords: list[Reply],
+    commands: bytes,
+    keys: bytes,
+    channels: bytes,
+    databases: tuple[int, ...] | None,
 ) -> Reply:
     return MapReply(
         [
@@ -86,6 +101,7 @@ def _describe(
             (b"commands", commands),
             (b"keys", keys),
             (b"channels", channels),
+            (b"databases", b"alldbs" if databases is None else _confinement(databases)),
             (b"selectors", []),
         ]
     )
@@ -100,7 +116,8 @@ def list_users(space: Keyspace, argv: list[bytes]) -> Reply:
         words = [b"user", user.name, b"on" if user.on else b"off"]
         words += [b"nopass"] if user.nopass else [b"#" + kept for kept in user.passwords]
         channels = [*([] if b"*" in user.channels else [b"resetchannels"]), *_channels(user)]
-        lines[user.name] = b" ".join([*words, *_patterns(user), *channels, user.commands])
+        databases = [] if user.databases is None else [_confinement(user.databases) or b"resetdbs"]
+        lines[user.name] = b" ".join([*words, *_patterns(user), *channels, *databases, user.commands])
     return [lines[name] for name in sorted(lines)]
 
 
@@ -111,7 +128,7 @@ def user_names(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def dry_run(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the internal `ACL.DRYRUN name command [argument ...]`."""
-    return space.state.users.dry_run(argv[1], argv[2:], space.features.level)
+    return space.state.users.dry_run(argv[1], argv[2:], space.database, space.features.level)
 
 
 WRITES: Final[dict[bytes, tuple[Handler, int]]] = {

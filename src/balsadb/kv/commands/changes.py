@@ -53,7 +53,7 @@ def changes(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def _may_see(space: Keyspace, change: Change) -> bool:
     caller, key = space.caller, change.key
-    return caller is None or key is None or caller.refuse([b"GET", key]) is None
+    return caller is None or key is None or caller.refuse([b"GET", key], space.database) is None
 
 
 def _show(index: int, change: Change) -> Reply:

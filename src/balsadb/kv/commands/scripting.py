@@ -235,7 +235,8 @@ class _Commands(Host):
         return self._space.rng().draw()
 
     def may(self, words: list[bytes]) -> bool | None:
-        return self._space.state.users.may(self._space.caller, words, self._space.features.level)
+        space = self._space
+        return space.state.users.may(space.caller, words, self._inner.database, space.features.level)
 
     def log(self, level: int, text: bytes) -> None:
         if level >= _NOTICE:

@@ -138,6 +138,7 @@ EXEC_WITHOUT_MULTI: Final = ErrorReply(b"ERR EXEC without MULTI")
 
 NO_KEY_PERMISSION: Final = ErrorReply(b"NOPERM No permissions to access a key")
 NO_CHANNEL_PERMISSION: Final = ErrorReply(b"NOPERM No permissions to access a channel")
+NO_DATABASE_PERMISSION: Final = ErrorReply(b"NOPERM No permissions to access database")
 USER_GONE: Final = ErrorReply(
     b"NOPERM the user was deleted or switched off; this request did nothing", by_node=True
 )

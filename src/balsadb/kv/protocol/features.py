@@ -172,6 +172,8 @@ class Features:
         """Without a peer secret, nodes prove their password to each other."""
         self.bounded_memory = level >= 8
         """`limits.CURRENT` applies, also to JSON documents and to the pages that one command changes."""
+        self.database_rules = level >= 8
+        """A user can be confined to databases (`kv.apply.confinement`)."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
         if self.limits == CURRENT and not self.bounded_memory:  # scaled limits apply to older levels too

@@ -33,6 +33,8 @@ class User(msgspec.Struct, frozen=True, array_like=True):
     """Key patterns: `~app:*`, `%R~x` to read, `%W~x` to write."""
     channels: tuple[bytes, ...] = ()
     """Patterns of the pub/sub channels that the user may use. A new user has none."""
+    databases: tuple[int, ...] | None = None
+    """The databases that the user is confined to, in order; None for all."""
 
     @property
     def commands(self) -> bytes:
@@ -59,8 +61,8 @@ class AccountView(Protocol):
         """Tell whether the user's key patterns allow reading a key, or with `writes` changing it."""
         ...
 
-    def refuse(self, argv: Sequence[bytes], level: int = NEWEST) -> ErrorReply | None:
-        """Return the error reply if the user's ACL permissions forbid a command; None if they allow it."""
+    def refuse(self, argv: Sequence[bytes], database: int, level: int = NEWEST) -> ErrorReply | None:
+        """Return the error reply if the user may not run a command in a database; None if the user may."""
         ...
 
 
@@ -79,9 +81,11 @@ class UsersView(Protocol):
 
     def find(self, name: bytes, born: int) -> AccountView | None: ...
 
-    def may(self, caller: AccountView | None, argv: list[bytes], level: int) -> bool | None: ...
+    def may(
+        self, caller: AccountView | None, argv: list[bytes], database: int, level: int
+    ) -> bool | None: ...
 
-    def dry_run(self, name: bytes, argv: list[bytes], level: int) -> Reply: ...
+    def dry_run(self, name: bytes, argv: list[bytes], database: int, level: int) -> Reply: ...
 
     def change(
         self, name: bytes, modifiers: Sequence[bytes], salt: bytes, index: int, level: int

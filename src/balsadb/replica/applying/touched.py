@@ -14,11 +14,15 @@ from balsadb.replica.writes.proposals import Payload
 class Touched:
     """A key that was changed or deleted."""
 
-    __slots__ = ("index", "key", "writer")
+    __slots__ = ("index", "key", "name", "writer")
 
-    def __init__(self, key: bytes | None, index: Index, writer: ConnectionOrder | None) -> None:
+    def __init__(
+        self, key: bytes | None, index: Index, writer: ConnectionOrder | None, name: bytes = b""
+    ) -> None:
         self.key = key
         """The key, or None if all keys are invalidated."""
+        self.name = name
+        """Its storage key, which tells its database."""
         self.index = index
         """Index of the entry that changed the key. A read at this index or later has seen the change."""
         self.writer = writer
@@ -32,7 +36,7 @@ def touched_by(changes: Changes, index: Index, payload: Payload | None) -> list[
     for name, (first, last) in changes.items():
         place = bisect_right(ends, first) if first >= 0 else len(ends)
         alone = place < len(ends) and last < ends[place]
-        found.append(Touched(key_of(name), index, requests[place].order if alone else None))
+        found.append(Touched(key_of(name), index, requests[place].order if alone else None, name))
     return found
 
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsadb.kv.apply.acl import Users
+from balsadb.kv.apply.confinement import EVERY_DATABASE
+from balsadb.kv.protocol.features import NEWEST, is_held
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.replica.replica import Replica
 from balsadb.server.auth.default_user import Passwords
@@ -54,10 +56,23 @@ class Accounts:
         account = self.users.get(user)
         return user, 0 if account is None else account.user.born
 
-    def refuse(self, who: Identity, argv: Sequence[bytes]) -> ErrorReply | None:
-        """Return the error if the user has no ACL permission for a command or was deleted, else None."""
+    def refuse(
+        self, who: Identity, argv: Sequence[bytes], database: int = EVERY_DATABASE
+    ) -> ErrorReply | None:
+        """Return the error if the user may not run a command in a database or was deleted, else None."""
         account = self.users.find(*who)
-        return None if account is None else account.refuse(argv)
+        return None if account is None else account.refuse(argv, database)
+
+    def may_enter(self, who: Identity, database: int) -> bool:
+        """Tell whether a user's `db=` rule allows a database."""
+        account = self.users.find(*who)
+        return account is None or account.permissions.may_enter(database)
+
+    @property
+    def lacks_database_rules(self) -> bool:
+        """Tell whether the cluster is known to be at a feature level without `db=` rules."""
+        features = None if self._replica is None else self._replica.view.features
+        return features is not None and is_held(features.level, NEWEST) and not features.database_rules
 
     @property
     def salt(self) -> bytes:

@@ -12,11 +12,13 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT, SECRET, Draft, Users, is_hash, is_user_name, is_void
+from balsadb.kv.apply.confinement import is_database_rule
 from balsadb.kv.protocol.errors import BAD_USER_NAME, DEFAULT_USER, PASSWORD_AS_NAME, bad_modifier
 from balsadb.kv.protocol.glob import read_pattern
 from balsadb.kv.protocol.limits import USER_PASSWORDS_MAX
 from balsadb.kv.protocol.reply import OK, ErrorReply, Status
 from balsadb.kv.state.user import User
+from balsadb.replica.requests.refusals import UNFINISHED
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.passwords import hash_digest, hash_password, salt_of
 from balsadb.util.password_file import PASSWORD_BYTES_MAX
@@ -64,6 +66,8 @@ def make_loggable(argv: Sequence[bytes], accounts: Accounts) -> Loggable:
         return PASSWORD_AS_NAME if name[:1] in _SIGNS else BAD_USER_NAME
     if sum(word[:1] in _SIGNS for word in modifiers) > HASHED_MAX:
         return _TOO_MANY
+    if any(map(is_database_rule, modifiers)) and accounts.lacks_database_rules:
+        return UNFINISHED
     own = salt_of(name, salt)
     words: list[bytes] = []
     for modifier in modifiers:
@@ -102,6 +106,6 @@ def _plain(modifier: bytes) -> list[bytes] | ErrorReply:
     problem = Draft(_NEW_USER).modify(modifier)
     if problem is None:
         return [modifier]
-    if modifier[:1] in _SHOWN:
+    if modifier[:1] in _SHOWN or is_database_rule(modifier):
         return bad_modifier(modifier, problem)
     return bad_modifier(SECRET, problem + b". A password begins with >")

@@ -1,6 +1,6 @@
 """The dashboard's commands: login, and Redis commands over HTTP.
 
-    GET  /session    the logged-in user, what the dashboard may do, and the database on which it opens
+    GET  /session    the logged-in user, its databases, the one to open on, and what the dashboard may do
     POST /login      {"user": ..., "password": ...}; sets a cookie
     POST /logout
     GET  /commands   the list of commands, for completion
@@ -179,8 +179,10 @@ class Console:
 
     async def _tell_session(self, request: web.Request) -> web.Response:
         who, foreign = self.find_user(request), self._registry.replica.view.shards.foreign
+        databases = self._databases(who)
         told = {
-            "database": next((number for number in range(DATABASES) if not foreign >> number & 1), 0),
+            "database": min(databases, key=lambda number: foreign >> number & 1, default=0),
+            "databases": databases,
             "user": None if who is None else who[0].decode(errors="replace"),
             "login": self._access.asks,
             "reads_only": self._reads_only,
@@ -188,6 +190,15 @@ class Console:
             "problem": self.refuse_foreign(request),
         }
         return _json(msgspec.json.encode(told))
+
+    def _databases(self, who: Identity | None) -> list[int]:
+        """Return the databases that a user may use."""
+        logins = self._access.logins
+        return [
+            number
+            for number in range(DATABASES)
+            if who is None or logins is None or logins.accounts.may_enter(who, number)
+        ]
 
     def _member_changes(self, who: Identity) -> list[str]:
         """Return the membership changes that the dashboard offers to this user."""
@@ -255,7 +266,7 @@ class Console:
             return web.Response(text="there is no such database", status=400)
         if (refusal := self._refuse(who, asked.database, commands)) is not None:
             return refuse(refusal, {})
-        if scan_from and (refusal := self._seek(who, commands[0], scan_from)) is not None:
+        if scan_from and (refusal := self._seek(who, asked.database, commands[0], scan_from)) is not None:
             return refuse(refusal, {})
         client = in_process.InProcessClient(self._registry, who, _ends(request), asked.database)
         return await _respond(
@@ -283,10 +294,10 @@ class Console:
         who = self.find_user(request)  # again, since the body may have taken long
         return refuse(NO_CREDENTIALS, {}) if who is None else (who, asked)
 
-    def _seek(self, who: Identity, scan: list[bytes], key: bytes) -> ErrorReply | None:
+    def _seek(self, who: Identity, database: int, scan: list[bytes], key: bytes) -> ErrorReply | None:
         """Give a SCAN the cursor that begins at `key`, if the user may run it; return any error."""
         logins = self._access.logins
-        if logins is not None and (refusal := logins.accounts.refuse(who, scan)) is not None:
+        if logins is not None and (refusal := logins.accounts.refuse(who, scan, database)) is not None:
             return refusal
         scan[1] = b"%d" % self._registry.scan_cursor(key)
         return None
@@ -331,7 +342,7 @@ def _refuse_change(argv: list[bytes]) -> ErrorReply | None:
         return no_permission(_READER, name)
     if argv and argv[0].upper() in SESSION_COMMANDS:  # they need no permission, and ONCE can wrap a write
         return no_permission(_READER, argv[0].upper())
-    return _READING.refuse(argv)
+    return _READING.refuse(argv, 0)
 
 
 def _json(body: bytes) -> web.Response:

@@ -143,7 +143,8 @@ class Relay:
             assert request.asker is not None
             account = self._registry.replica.machine.state.users.find(*request.asker[:2])
             assert account is not None
-            if refusal := failure or next(filter(None, map(account.refuse, request.commands)), None):
+            refusals = (account.refuse(argv, request.asker[2]) for argv in request.commands)
+            if refusal := failure or next(filter(None, refusals), None):
                 self._answer(request, [refusal] * request.answers)
 
     async def _publish(self, link: Link, requests: list[Request]) -> None:

@@ -56,7 +56,7 @@ class FakeRegistry:
         self.tracking = Tracking(
             lambda client, data, changes: node.pushed.append(data),
             self.find,
-            lambda client, key: True,
+            lambda client, key, name: True,
             lambda wanted: None,
         )
         self.acl_log = AclLog(node.wall_ms, describe)

@@ -34,7 +34,13 @@ COUNTED_TALLIES: Final = (
     *(f"long_reads_{outcome}" for outcome in LONG_READ_OUTCOMES),
 )
 """The values of `NodeView.tallies` that only rise."""
-_DENIALS: Final = {b"auth": "auth", b"command": "cmd", b"key": "key", b"channel": "channel"}
+_DENIALS: Final = {
+    b"auth": "auth",
+    b"command": "cmd",
+    b"key": "key",
+    b"channel": "channel",
+    b"database": "db",
+}
 _UNSAFE: Final = bytes.maketrans(b"#:\r\n", b"____")
 """Replaces the bytes of an error code that have a meaning in INFO."""
 

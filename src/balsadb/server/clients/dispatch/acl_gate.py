@@ -79,8 +79,8 @@ class AclGate:
         assert account is not None
         if not account.user.on or len(commands) > CHECKED_COMMANDS_MAX:
             return False
-        permissions = account.permissions
-        return all(permissions.refuse(unwrap_once(argv)) is None for argv in commands)
+        permissions, database = account.permissions, self._state.database
+        return all(permissions.refuse(unwrap_once(argv), database) is None for argv in commands)
 
     def dispatch(self, commands: list[list[bytes]]) -> CommandGroup:
         """Dispatch the commands up to the first forbidden one. If the very first is forbidden, reject it."""
@@ -92,9 +92,12 @@ class AclGate:
             group.closing = True
             return group
         allowed: list[list[bytes]] = []
-        for argv in islice(commands, CHECKED_COMMANDS_MAX):
+        # A permitted SELECT leads to an open database, so the commands after it can be checked ahead. But a
+        # DISCARD leads back to the connection's own, which may be closed.
+        own, queued = self._state.database, self._dispatcher.transactions.database
+        for argv in islice(commands, CHECKED_COMMANDS_MAX if account.permissions.may_enter(own) else 1):
             meant = self._meant(argv)
-            refusal = account.refuse(meant)
+            refusal = account.refuse(meant, queued if meant is argv else own)
             if refusal is None or (account.permissions.wraps_exec and _is_wrapped_exec(argv)):
                 allowed.append(argv)
                 continue

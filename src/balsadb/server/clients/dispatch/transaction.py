@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from balsadb.kv.apply.callers import has_selected
 from balsadb.kv.apply.runners import SCANS
 from balsadb.kv.commands import memory
 from balsadb.kv.commands.subcommands import subcommand_of
@@ -95,7 +96,7 @@ class Transaction:
         self.failed = False
         """True after a rejected command: EXEC then discards everything, as in Redis."""
         self.select: list[bytes] | None = None
-        """The transaction's last valid SELECT, which stays in effect after EXEC."""
+        """The transaction's last valid SELECT."""
 
     def __len__(self) -> int:
         """Return how many commands are queued."""
@@ -152,6 +153,12 @@ class Transactions:
             + QUEUED_COMMAND_BYTES * len(transaction)
             + _ARGUMENT_BYTES * transaction.arguments
         )
+
+    @property
+    def database(self) -> int:
+        """The database of the next command: the connection's, unless a SELECT is queued."""
+        select = None if self.current is None else self.current.select
+        return self._state.database if select is None else int(select[1])
 
     def take(self, group: CommandGroup, command: Command, argv: list[bytes]) -> None:
         """Handle a command that is inside MULTI, or that starts or ends a transaction."""
@@ -332,12 +339,13 @@ class Transactions:
             self._await(group, transaction)
             group.size += transaction.size + sum(map(len, conditions))
             if transaction.select is not None:
-                group.then, group.ended = partial(self._select, transaction, transaction.select), True
+                group.then, group.ended = partial(self._select, transaction), True
 
-    def _select(self, transaction: Transaction, argv: list[bytes], reply: Reply) -> Reply:
-        """Switch the connection's database if the transaction has run, and return EXEC's reply."""
-        if not isinstance(reply, ErrorReply):
-            run(self._state, self._view, argv)
+    def _select(self, transaction: Transaction, reply: Reply) -> Reply:
+        """Follow the SELECTs that have succeeded, and return EXEC's reply."""
+        for argv, one in zip(transaction.commands, reply if isinstance(reply, list) else (), strict=False):
+            if has_selected(argv, one):
+                run(self._state, self._view, argv)
         return transaction.complete(reply)
 
     def _conditions(self) -> list[bytes]:

@@ -279,7 +279,7 @@ class ClientRegistry:
         return None if connection is None else connection.state
 
     def may_run(self, client: ClientState, argv: list[bytes]) -> bool:
-        """Return whether a client has permission to run a command."""
+        """Return whether a client has permission to run a command, whichever database it is in."""
         if client.user == DEFAULT or self.logins is None:
             return True
         return self.logins.accounts.refuse((client.user, client.born), argv) is None
@@ -290,9 +290,13 @@ class ClientRegistry:
             self.logins is not None and self.logins.accounts.users.get(name) is not None
         )
 
-    def _may_see(self, client: ClientState, key: bytes) -> bool:
-        """Return whether the ACL lets a client see a key's name in a BCAST invalidation."""
-        return self.may_run(client, [b"EXISTS", key])
+    def _may_see(self, client: ClientState, key: bytes, name: bytes) -> bool:
+        """Return whether the ACL lets a client see a key, with its storage key, in a BCAST invalidation."""
+        if client.user == DEFAULT or self.logins is None:
+            return True
+        database = self.replica.view.statistics.database_of(name)
+        who = client.user, client.born
+        return database is not None and self.logins.accounts.refuse(who, [b"EXISTS", key], database) is None
 
     def _push(self, client: ClientState, data: bytes | Unencoded, changes: Changes | None = None) -> None:
         """Send a client a push message, which may be the invalidation of `changes`."""

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-from balsadb.kv.apply.permissions import Permissions
+from balsadb.kv.apply.permissions import Permissions, name_of
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.errors import NO_CHANNEL_PERMISSION, NO_KEY_PERMISSION
+from balsadb.kv.protocol.errors import NO_CHANNEL_PERMISSION, NO_DATABASE_PERMISSION, NO_KEY_PERMISSION
 from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.setting_types import Number
 from balsadb.server.clients.context.client_state import ClientState
@@ -51,7 +51,7 @@ class AclLog:
         self.entries: deque[Entry] = deque()
         """The entries, newest first."""
         self.entries_max = ENTRIES.default
-        self.denials = dict.fromkeys((b"auth", b"command", b"key", b"channel"), 0)
+        self.denials = dict.fromkeys((b"auth", b"command", b"key", b"channel", b"database"), 0)
         """The number of denials since the node started, by reason."""
         self._wall_ms, self._describe = wall_ms, describe
         self._number = 0
@@ -77,6 +77,11 @@ class AclLog:
             self._add(client, b"key", permissions.find_closed_key(command, argv) or b"", client.user)
         elif refusal is NO_CHANNEL_PERMISSION:
             self._add(client, b"channel", permissions.find_closed_channel(command, argv) or b"", client.user)
+        elif refusal is NO_DATABASE_PERMISSION:
+            name = name_of(command, argv) or command.name
+            self._add(
+                client, b"database", permissions.find_closed_database(name, argv) or name.lower(), client.user
+            )
         else:
             # The error quotes the permission that is missing, such as 'config|get'.
             self._add(client, b"command", refusal.text.rsplit(b"'", 2)[-2], client.user)

@@ -41,6 +41,8 @@ _NOBODY: Final = 0
 
 type Changes = tuple[Index, Index]
 """The log indexes of the first and the last change that an invalidation is for."""
+type _Writers = dict[tuple[bytes, bytes], int]
+"""The `_writer` of each changed key, by the key and its storage key."""
 
 
 class Changed:
@@ -106,13 +108,13 @@ class Tracking:
         self,
         deliver: Callable[[ClientState, bytes, Changes | None], None],
         find: Callable[[int], ClientState | None],
-        may_see: Callable[[ClientState, bytes], bool],
+        may_see: Callable[[ClientState, bytes, bytes], bool],
         switch: Callable[[bool], None],
     ) -> None:
         """`deliver` sends a client a message about some changes, and `find` returns a client by its ID.
 
-        `may_see` checks the ACL permission of a client's user for a key. `switch` tells the replica whether
-        to report changed keys.
+        `may_see` checks the ACL permission of a client's user for a key and its storage key. `switch` tells
+        the replica whether to report changed keys.
         """
         self._deliver, self._find, self._may_see, self._switch = deliver, find, may_see, switch
         self._trackers: dict[TrackingState, None] = {}
@@ -305,20 +307,21 @@ class Tracking:
 
     def _broadcast(self, touched: Sequence[Touched]) -> None:
         """Send the invalidations of BCAST clients, in one message per prefix."""
-        writers: dict[bytes, int] = {}
+        writers: _Writers = {}
         for one in touched:
             if one.key is not None:
-                writer = _writer(one)
-                writers[one.key] = writer if writers.get(one.key, writer) == writer else _NOBODY
-        matches: dict[bytes, dict[bytes, int]] = {}
+                writer, names = _writer(one), (one.key, one.name)
+                writers[names] = writer if writers.get(names, writer) == writer else _NOBODY
+        matches: dict[bytes, _Writers] = {}
         for length in self._prefix_lengths:
-            for key, writer in writers.items():
+            for names, writer in writers.items():
+                key = names[0]
                 if len(key) >= length and key[:length] in self._prefixes:
-                    matches.setdefault(key[:length], {})[key] = writer
+                    matches.setdefault(key[:length], {})[names] = writer
         for prefix, keys in matches.items():
             self._broadcast_prefix(prefix, keys, (touched[0].index, touched[-1].index))
 
-    def _broadcast_prefix(self, prefix: bytes, writers: dict[bytes, int], changes: Changes) -> None:
+    def _broadcast_prefix(self, prefix: bytes, writers: _Writers, changes: Changes) -> None:
         """Send the changed keys of a prefix. The clients of one user share a message, but for NOLOOP."""
         ids = set(writers.values())
         shared: dict[tuple[object, ...], Invalidations | None] = {}
@@ -326,8 +329,8 @@ class Tracking:
             client = tracker.client
             view = client.user, client.born, client.id if tracker.no_loop and client.id in ids else _NOBODY
             if view not in shared:
-                keys = [key for key, writer in writers.items() if not _is_own(tracker, writer)]
-                seen: list[Reply] = [key for key in keys if self._may_see(client, key)]
+                keys = [names for names, writer in writers.items() if not _is_own(tracker, writer)]
+                seen: list[Reply] = [*{key: None for key, name in keys if self._may_see(client, key, name)}]
                 shared[view] = Invalidations([seen]) if seen else None
             if (message := shared[view]) is not None:
                 self._send(tracker, message, changes)

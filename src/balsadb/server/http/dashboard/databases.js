@@ -3,7 +3,7 @@
 import {count, make} from "./dom.js";
 import {otherOwner, spreadOver} from "./shards.js";
 
-export const DATABASES = 16;
+const DATABASES = 16;
 const choosers = [];
 let sizes = [];
 

@@ -1,13 +1,12 @@
 // The Indexes view: the search indexes of all databases, with their size and progress.
 
-import {DATABASES} from "./databases.js";
 import {byId, bytes, count, make} from "./dom.js";
 import {Status, ask, good, isRefusal, run, shown} from "./redis.js";
 import {otherOwner} from "./shards.js";
 
 const REFRESH_MS = 2000, INDEXES_MAX = 200, FIELDS_MAX = 12;
 const HEADS = [["Index", ""], ["Fields", ""], ["Documents", "number"], ["Not indexable", "number"], ["Size", "number"], ["Progress", ""]];
-let timer = 0, round = 0;
+let timer = 0, round = 0, databases = [];
 
 const word = (reply) => reply instanceof Status ? reply.text : reply;
 /** Return a flat array of names and values as an object. */
@@ -26,7 +25,7 @@ function row(database, info) {
 async function look() {
   const rows = [], notes = new Set(), turn = ++round;
   clearTimeout(timer);
-  for (let database = 0; database < DATABASES; database++) {
+  for (const database of databases) {
     if (otherOwner(database)) continue;
     try {
       const names = await ask(database, "FT._LIST"), some = names.slice(0, INDEXES_MAX - rows.length);
@@ -45,4 +44,9 @@ async function look() {
   timer = setTimeout(() => byId("indexes").hidden || look(), REFRESH_MS);
 }
 
-export const indexes = {open: look};
+export const indexes = {
+  open(_, session) {
+    databases = session.databases;
+    return look();
+  },
+};

@@ -15,6 +15,8 @@ const SIZES = {list: "LLEN", zset: "ZCARD", hash: "HLEN", stream: "XLEN"};
 
 /** The queues by database, library and name. One that has become empty stays, though its keys are gone. */
 let known = new Map();
+/** The databases that the user may use. */
+let databases = [];
 let prefix = null, notes = [], found_ms = -Infinity, round = 0, opened = 0, timer = 0, latest = null, heard = 0, firstStatus;
 const hasStatus = new Promise((resolve) => { firstStatus = resolve; });
 
@@ -34,7 +36,7 @@ async function runAll(commands, database) {
 async function find(queues, prefix) {
   const said = new Set(), start = binary(prefix);
   for (const [database, keys] of latest.keys_by_database.entries()) {
-    if ((database && !keys) || otherOwner(database)) continue;
+    if ((database && !keys) || otherOwner(database) || !databases.includes(database)) continue;
     await Promise.all(LIBRARIES.map(async (library) => {
       try {
         const found = await library.find(database, start);
@@ -227,7 +229,8 @@ function build() {
 }
 
 export const queues = {
-  async open([wanted = "", database, key]) {
+  async open([wanted = "", database, key], session) {
+    databases = session.databases;
     if (prefix === null) build();
     if (prefix !== decodeURIComponent(wanted)) {
       [prefix, known, found_ms] = [decodeURIComponent(wanted), new Map(), -Infinity];
