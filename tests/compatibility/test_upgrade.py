@@ -169,6 +169,8 @@ def test_the_release_opens_what_this_version_has_written_beside_it(release, tmp_
         newer.start(1)
         newer.wait_ready()
         assert ask(newer, 1, "SET state 1 EX 3600") == b"OK"
+        assert "needs a newer feature level" in str(ask(newer, 1, "ACL SETUSER ada db=1"))
+        assert ask(newer, 1, "ACL SETUSER ada on &news") == b"OK"
         assert ask(newer, 1, "RAFT SNAPSHOT") == b"OK"
         tables = newer.nodes[1].data_dir / "group-0/state"
         wait_until(lambda: any(tables.rglob("*.sst")), 30, "it has written its state")

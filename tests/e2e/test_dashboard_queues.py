@@ -148,6 +148,21 @@ def test_a_user_sees_only_the_queues_that_it_may_read(node, opened, client):
     assert "task-of-theirs" not in page.content()
 
 
+@pytest.mark.long
+def test_the_views_of_a_confined_user_look_only_into_its_databases(node, opened, client):
+    bind(client, "theirs")
+    client.execute_command("ACL", "SETUSER", "ada", "reset", "on", ">pass", "+@all", "~*", "db=2")
+    page = opened(node)
+    go(page, "queues")
+    page.get_by_label("User").fill("ada")
+    page.get_by_label("Password").fill("pass")
+    page.keyboard.press("Enter")
+    expect(page.locator("#queue-notes")).to_contain_text("No queue", timeout=SOON_MS)
+    assert "NOPERM" not in page.locator("#queues").inner_text()
+    go(page, "indexes")
+    expect(page.locator("#indexes")).to_contain_text("There is no search index", timeout=SOON_MS)
+
+
 COUNT_COMPRESSED_BYTES = """() => {
   const Real = DecompressionStream;
   window.compressed = 0;

@@ -192,6 +192,25 @@ def test_users_and_functions_are_the_same_in_a_grandchild():
             wait_until(lambda: ask(parse_address(middle.servers[0]), ["ACL", "USERS"], 10) == [b"default"])
 
 
+@pytest.mark.extra
+def test_a_user_is_confined_in_every_shard():
+    with LocalCluster(nodes=1) as cluster:
+        child = split(cluster, "child", 1, 2)
+        with BlockingClerk(cluster.servers, timeout=60) as admin:
+            admin.execute("ACL", "SETUSER", "ada", "on", ">secret", "db=2", "~*", "+@all")
+        for servers in cluster.servers, child.servers:
+            login = {"username": "ada", "password": "secret", "timeout": 60}
+            with BlockingClerk(servers, db=2, **login) as clerk:
+                clerk.put("k", "v")
+                assert clerk.execute("FUNCTION", "LOAD", "REPLACE", LIBRARY) == b"lib"  # home runs it
+                with pytest.raises(CommandError, match="access database"):
+                    clerk.execute("MOVE", "k", 1)
+            for database in 0, 1:
+                with BlockingClerk(servers, db=database, **login) as clerk:
+                    with pytest.raises(CommandError, match="access database"):
+                        clerk.put("k", "v")
+
+
 @pytest.mark.long
 def test_a_client_returns_to_a_lone_node_and_can_select_away_from_it_meanwhile():
     with (

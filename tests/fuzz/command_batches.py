@@ -76,6 +76,9 @@ SEEDS = (
     _asked(1, b"default", b"ACL.SETUSER salt alice on +@write -del ~a*", b"ACL.DELUSER bob")
     + SEPARATOR
     + _asked(2, b"alice", b"SET a 1", b"SET b 1", b"EXEC 2", b"SET a 2", b"DEL a", b"SESSION OPEN n 60000"),
+    _asked(1, b"default", b"ACL.SETUSER salt alice on +@all ~* db=0,2")
+    + SEPARATOR
+    + _asked(2, b"alice", b"COPY a b REPLACE DB 1", b"SWAPDB 0 2", b"EXEC 2", b"SELECT 2", b"MOVE a 3"),
     *[_payload(1, b"SET a 5", word, word + b" a", word + b" a b", word + b" a b c") for word in _WORDS],
     _payload(1, b"CONFIG.EVENTS KEAnm", *(word + more for word in _WORDS for more in (b"", b" a", b" HELP"))),
     _payload(1, b"CONFIG.EVENTS KEAnm", *(word + more for word in _WORDS for more in (b" a b", b" a 1 a"))),

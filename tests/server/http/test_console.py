@@ -171,6 +171,26 @@ def test_a_typed_line_has_the_permissions_and_the_transactions_of_its_user(tmp_p
     with_node(tmp_path, test, password_file=password_file)
 
 
+def test_a_confined_user_begins_and_stays_in_its_databases(tmp_path, password_file):
+    async def test(node, page) -> None:
+        await page.post("login", {"user": "", "password": "secret"})
+        await page.run("ACL SETUSER ada on >word db=2,5 ~* +@all", "SET k hidden")
+        await page.post("login", {"user": "ada", "password": "word"})
+        session = await page.session()
+        assert (session["database"], session["databases"]) == (2, [2, 5])
+        assert await page.run("SET k own", "GET k", database=2) == b"+OK\r\n$3\r\nown\r\n"
+        assert await page.run("GET k") == b"-NOPERM No permissions to access database\r\n"
+        assert await page.run("GET k", database=1) == b"403"
+        assert (await page.type("GET k")).startswith(b"-NOPERM")
+        assert await page.type("SELECT 2") == b"+OK\r\n"
+        assert await page.type("GET k") == b"$3\r\nown\r\n"
+        scan = {"commands": [["SCAN", "0"]], "scan_from": "a"}
+        assert [(await page.post("commands", scan | {"database": one}))[0] for one in (0, 2)] == [403, 200]
+        assert await download(page, {}, tmp_path / "backup") == 403
+
+    with_node(tmp_path, test, password_file=password_file)
+
+
 def test_a_scan_may_begin_at_any_key(tmp_path):
     async def test(node, page) -> None:
         await page.run("MSET long:a:1 x long:a:2 x long:b x")
