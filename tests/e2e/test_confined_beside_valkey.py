@@ -216,7 +216,7 @@ def test_rules_are_read_and_shown_as_by_valkey(ports):
             assert admin.ours.ask(f"ACL SETUSER ada '{rule}'") == admin.theirs.ask(
                 f"ACL SETUSER ada '{rule}'"
             )
-            theirs, ours = (reply[-4:] for reply in admin.read("ACL GETUSER ada"))
+            theirs, ours = (reply[reply.index(b"databases") + 1] for reply in admin.read("ACL GETUSER ada"))
             assert ours == theirs, rule
             # Only 9.1.0 lists `alldbs`.
             theirs, ours = (re.findall(rb"db=\S+|resetdbs", reply[0]) for reply in admin.read("ACL LIST"))

@@ -166,7 +166,7 @@ def test_a_guard_does_not_look_at_the_same_commands_over_and_over(monkeypatch):
     monkeypatch.setattr("balsadb.server.clients.dispatch.command_group.LOCAL_NS_MAX", 0)
     client = Client(b"reader")
     asked = []
-    monkeypatch.setattr(Account, "refuse", lambda account, argv: asked.append(argv))
+    monkeypatch.setattr(Account, "refuse", lambda account, argv, database: asked.append(argv))
     client.groups(*[b"ECHO x"] * 300)
     assert 300 <= len(asked) <= 300 * 10
 

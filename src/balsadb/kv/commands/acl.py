@@ -101,8 +101,9 @@ def _describe(
             (b"commands", commands),
             (b"keys", keys),
             (b"channels", channels),
-            (b"databases", b"alldbs" if databases is None else _confinement(databases)),
             (b"selectors", []),
+            # Valkey has this before the selectors, which some clients of Redis find by their position.
+            (b"databases", b"alldbs" if databases is None else _confinement(databases)),
         ]
     )
 
