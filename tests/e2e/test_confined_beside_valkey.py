@@ -7,6 +7,7 @@ Valkey 9.1.0 lets MOVE and COPY out of a forbidden database, and looks at COPY's
 from __future__ import annotations
 
 import contextlib
+import itertools
 import random
 import re
 
@@ -216,8 +217,10 @@ def test_rules_are_read_and_shown_as_by_valkey(ports):
             assert admin.ours.ask(f"ACL SETUSER ada '{rule}'") == admin.theirs.ask(
                 f"ACL SETUSER ada '{rule}'"
             )
-            theirs, ours = (reply[reply.index(b"databases") + 1] for reply in admin.read("ACL GETUSER ada"))
-            assert ours == theirs, rule
+            theirs, ours = (
+                dict(itertools.batched(one, 2, strict=True)) for one in admin.read("ACL GETUSER ada")
+            )
+            assert ours.get(b"databases", b"alldbs") == theirs[b"databases"], rule
             # Only 9.1.0 lists `alldbs`.
             theirs, ours = (re.findall(rb"db=\S+|resetdbs", reply[0]) for reply in admin.read("ACL LIST"))
             assert ours == theirs, rule

@@ -53,7 +53,7 @@ def get_user(space: Keyspace, argv: list[bytes]) -> Reply:
     `nopass` means that the user `default` has no password on this node.
     """
     if argv[1] == b"default":
-        return _describe([b"on", *argv[2:]], [], b"+@all", b"~*", b"&*", None)
+        return MapReply(_fields([b"on", *argv[2:]], [], b"+@all", b"~*", b"&*"))
     account = space.state.users.get(argv[1])
     if account is None:
         return None
@@ -61,14 +61,13 @@ def get_user(space: Keyspace, argv: list[bytes]) -> Reply:
     flags: list[Reply] = [b"on" if user.on else b"off"]
     if user.nopass:
         flags.append(b"nopass")
-    return _describe(
-        flags,
-        list(user.passwords),
-        user.commands,
-        b" ".join(_patterns(user)),
-        b" ".join(_channels(user)),
-        user.databases,
+    fields = _fields(
+        flags, list(user.passwords), user.commands, b" ".join(_patterns(user)), b" ".join(_channels(user))
     )
+    if user.databases is not None:
+        # Valkey has this before the selectors, which some clients of Redis find by their position.
+        fields.append((b"databases", _confinement(user.databases)))
+    return MapReply(fields)
 
 
 def _patterns(user: User) -> list[bytes]:
@@ -86,26 +85,17 @@ def _confinement(databases: tuple[int, ...]) -> bytes:
     return b"db=" + b",".join([b"%d" % number for number in databases]) if databases else b""
 
 
-def _describe(
-    flags: list[Reply],
-    passwords: list[Reply],
-    commands: bytes,
-    keys: bytes,
-    channels: bytes,
-    databases: tuple[int, ...] | None,
-) -> Reply:
-    return MapReply(
-        [
-            (b"flags", SetReply(flags)),
-            (b"passwords", passwords),
-            (b"commands", commands),
-            (b"keys", keys),
-            (b"channels", channels),
-            (b"selectors", []),
-            # Valkey has this before the selectors, which some clients of Redis find by their position.
-            (b"databases", b"alldbs" if databases is None else _confinement(databases)),
-        ]
-    )
+def _fields(
+    flags: list[Reply], passwords: list[Reply], commands: bytes, keys: bytes, channels: bytes
+) -> list[tuple[Reply, Reply]]:
+    return [
+        (b"flags", SetReply(flags)),
+        (b"passwords", passwords),
+        (b"commands", commands),
+        (b"keys", keys),
+        (b"channels", channels),
+        (b"selectors", []),
+    ]
 
 
 def list_users(space: Keyspace, argv: list[bytes]) -> Reply:
