@@ -123,7 +123,7 @@ class Scenes:
 
 
 def play(scenes, user, interrupt):
-    """Send a few commands, maybe in a transaction, and return the replies. `interrupt` precedes some EXECs."""
+    """Send a few commands or a transaction, and return the replies. `interrupt` precedes some EXECs."""
     pick, heard = scenes.random, []
     selected = int(re.findall(rb" db=(\d+)", user.theirs.ask("CLIENT INFO"))[0])
     kind = pick.choice(["plain", "plain", "watch", "transaction", "transaction", "interrupted"])

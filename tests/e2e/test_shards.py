@@ -206,9 +206,11 @@ def test_a_user_is_confined_in_every_shard():
                 with pytest.raises(CommandError, match="access database"):
                     clerk.execute("MOVE", "k", 1)
             for database in 0, 1:
-                with BlockingClerk(servers, db=database, **login) as clerk:
-                    with pytest.raises(CommandError, match="access database"):
-                        clerk.put("k", "v")
+                with (
+                    BlockingClerk(servers, db=database, **login) as clerk,
+                    pytest.raises(CommandError, match="access database"),
+                ):
+                    clerk.put("k", "v")
 
 
 @pytest.mark.long

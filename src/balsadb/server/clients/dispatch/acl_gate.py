@@ -80,7 +80,10 @@ class AclGate:
         if not account.user.on or len(commands) > CHECKED_COMMANDS_MAX:
             return False
         permissions, database = account.permissions, self._state.database
-        return all(permissions.refuse(unwrap_once(argv), database) is None for argv in commands)
+        for argv in commands:  # noqa: SIM110  # faster than a generator
+            if permissions.refuse(unwrap_once(argv), database) is not None:
+                return False
+        return True
 
     def dispatch(self, commands: list[list[bytes]]) -> CommandGroup:
         """Dispatch the commands up to the first forbidden one. If the very first is forbidden, reject it."""
