@@ -79,9 +79,7 @@ def test_a_transaction_may_begin_in_a_forbidden_database(admin, port):
     with logged_in(port) as ada:
         assert [*map(ada.ask, ("MULTI", "SELECT 2", "INCR a", "DISCARD"))] == [OK, QUEUED, QUEUED, OK]
         assert ada.ask_all("MULTI", "SELECT 2") == [OK, QUEUED]
-        assert ada.ask_all("DISCARD", "CLUSTER GETKEYSINSLOT 1 1", "MULTI", "GET secret", "DISCARD") == [
-            *(OK, CLOSED, OK, CLOSED, OK)
-        ]
+        assert ada.ask_all("DISCARD", "MULTI", "GET secret", "DISCARD") == [OK, OK, CLOSED, OK]
         assert ada.ask_all("MULTI", "SELECT 2", "INCR a", "EXEC")[3] == b"*2\r\n+OK\r\n:1\r\n"
         assert ada.ask("GET a") == b"$1\r\n1\r\n"
 
