@@ -53,7 +53,7 @@ def get_user(space: Keyspace, argv: list[bytes]) -> Reply:
     `nopass` means that the user `default` has no password on this node.
     """
     if argv[1] == b"default":
-        return _describe([b"on", *argv[2:]], [], b"+@all", b"~*", b"&*")
+        return MapReply(_fields([b"on", *argv[2:]], [], b"+@all", b"~*", b"&*"))
     account = space.state.users.get(argv[1])
     if account is None:
         return None
@@ -61,9 +61,13 @@ def get_user(space: Keyspace, argv: list[bytes]) -> Reply:
     flags: list[Reply] = [b"on" if user.on else b"off"]
     if user.nopass:
         flags.append(b"nopass")
-    return _describe(
+    fields = _fields(
         flags, list(user.passwords), user.commands, b" ".join(_patterns(user)), b" ".join(_channels(user))
     )
+    if user.databases is not None:
+        # Valkey has this before the selectors, which some clients of Redis find by their position.
+        fields.append((b"databases", _confinement(user.databases)))
+    return MapReply(fields)
 
 
 def _patterns(user: User) -> list[bytes]:
@@ -76,19 +80,22 @@ def _channels(user: User) -> list[bytes]:
     return [b"&" + write_pattern(pattern) for pattern in user.channels]
 
 
-def _describe(
+def _confinement(databases: tuple[int, ...]) -> bytes:
+    """Return the rule that confines a user to some databases; empty if there are none."""
+    return b"db=" + b",".join([b"%d" % number for number in databases]) if databases else b""
+
+
+def _fields(
     flags: list[Reply], passwords: list[Reply], commands: bytes, keys: bytes, channels: bytes
-) -> Reply:
-    return MapReply(
-        [
-            (b"flags", SetReply(flags)),
-            (b"passwords", passwords),
-            (b"commands", commands),
-            (b"keys", keys),
-            (b"channels", channels),
-            (b"selectors", []),
-        ]
-    )
+) -> list[tuple[Reply, Reply]]:
+    return [
+        (b"flags", SetReply(flags)),
+        (b"passwords", passwords),
+        (b"commands", commands),
+        (b"keys", keys),
+        (b"channels", channels),
+        (b"selectors", []),
+    ]
 
 
 def list_users(space: Keyspace, argv: list[bytes]) -> Reply:
@@ -100,7 +107,8 @@ def list_users(space: Keyspace, argv: list[bytes]) -> Reply:
         words = [b"user", user.name, b"on" if user.on else b"off"]
         words += [b"nopass"] if user.nopass else [b"#" + kept for kept in user.passwords]
         channels = [*([] if b"*" in user.channels else [b"resetchannels"]), *_channels(user)]
-        lines[user.name] = b" ".join([*words, *_patterns(user), *channels, user.commands])
+        databases = [] if user.databases is None else [_confinement(user.databases) or b"resetdbs"]
+        lines[user.name] = b" ".join([*words, *_patterns(user), *channels, *databases, user.commands])
     return [lines[name] for name in sorted(lines)]
 
 
@@ -111,7 +119,7 @@ def user_names(space: Keyspace, argv: list[bytes]) -> Reply:
 
 def dry_run(space: Keyspace, argv: list[bytes]) -> Reply:
     """Run the internal `ACL.DRYRUN name command [argument ...]`."""
-    return space.state.users.dry_run(argv[1], argv[2:], space.features.level)
+    return space.state.users.dry_run(argv[1], argv[2:], space.database, space.features.level)
 
 
 WRITES: Final[dict[bytes, tuple[Handler, int]]] = {

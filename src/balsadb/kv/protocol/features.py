@@ -174,6 +174,8 @@ class Features:
         """A learner can be a standby. Older nodes would drop that from the configuration."""
         self.bounded_memory = level >= 8
         """`limits.CURRENT` applies, also to JSON documents and to the pages that one command changes."""
+        self.database_rules = level >= 8
+        """A user can be confined to databases (`kv.apply.confinement`)."""
 
         self.limits = self.newest_limits if self.large_limits else LEGACY
         if self.limits == CURRENT and not self.bounded_memory:  # scaled limits apply to older levels too
