@@ -10,7 +10,7 @@ from contextlib import ExitStack, closing, contextmanager
 import pytest
 import redis
 
-from balsadb import BlockingClerk
+from balsadb import BlockingClerk, OutcomeUnknown
 from balsadb.testing import LocalCluster
 from compatibility.releases import LAST, serve_of, sources
 from e2e.load import expected
@@ -124,3 +124,36 @@ def test_a_cluster_with_shards_is_upgraded_shard_by_shard(nodes, order, tmp_path
         succeed("digest", "--servers", ",".join(home.servers))
         succeed("backup", tmp_path / "file", "--servers", home.servers[0])
         assert all_data(restored(stack, tmp_path / "file", tmp_path / "new")) == before | appended(counts)
+
+
+def finishes(client):
+    """Try to finish one shard's upgrade. Its parent refuses that until it has removed the newcomers."""
+    try:
+        return client.execute_command("RAFT", "FINISH")
+    except redis.exceptions.TryAgainError:
+        return False
+
+
+@pytest.mark.slow
+@pytest.mark.extra
+@pytest.mark.timeout(300)
+def test_a_confined_user_reaches_no_shard_that_would_ignore_its_rule(tmp_path):
+    with ExitStack() as stack:
+        command = serve_of(sources(LAST, tmp_path / "release"))
+        home = stack.enter_context(LocalCluster(1, directory=tmp_path / "old", command=command))
+        shard = split(home, "cache", 1, nodes=1)
+        at_home, at_shard = (redis.Redis.from_url(f"redis://{one.servers[0]}") for one in (home, shard))
+
+        def finish(older, client):
+            newer = LocalCluster(1, directory=older.directory, settings=older.settings)
+            upgrade(older, stack.enter_context(closing(newer)), lambda: None)
+            client.connection_pool.disconnect()
+            wait_until(lambda: finishes(client), 60, "the upgrade is finished")
+
+        finish(home, at_home)
+        with BlockingClerk(home.servers, timeout=3) as clerk, pytest.raises(OutcomeUnknown):
+            clerk.execute("ACL", "SETUSER", "broker", "on", "nopass", "db=0", "~*", "+@all")
+        wait_until(lambda: "broker" in at_home.acl_users(), 30, "home has the user")
+        assert "broker" not in at_shard.acl_users()
+        finish(shard, at_shard)
+        wait_until(lambda: "broker" in at_shard.acl_users(), 60, "the shard has the user")

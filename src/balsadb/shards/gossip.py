@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from balsadb.kv.apply.splitting import encode_catalog
+from balsadb.kv.protocol.features import features_at
 from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.shard_map import HOME_KEY, Shard, ShardMap, decode_map, encode_map
 from balsadb.replica.replica import Replica
@@ -86,6 +87,9 @@ class Gossip:
         if replica.is_busy or replica.is_broken:
             return
         lacks_catalog = ours.own == HOME_KEY and theirs.itself.catalog < ours.itself.catalog
+        if lacks_catalog and not features_at(report.level).database_rules:
+            # That shard would let a confined user into all its databases.
+            lacks_catalog = all(user.databases is None for user in replica.machine.state.users)
         if lacks_catalog or not theirs.shards or _adds(ours, theirs):
             link.is_busy = True
             catalog = [encode_catalog(replica.machine.state)] if lacks_catalog else []

@@ -52,6 +52,8 @@ class Report(msgspec.Struct, frozen=True):
     """Those, and the ids of the clusters that it was restored from."""
     is_home_replaced: bool = False
     standing: Standing | None = None
+    level: int = 0
+    """Its feature level; 0 from release 0.7.0."""
 
     def is_of(self, family: str) -> bool:
         """Tell whether the node belongs to a family. Home may lack its map after a start or a recovery."""

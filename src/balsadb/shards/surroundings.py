@@ -63,6 +63,7 @@ def report_of(replica: Replica, receiving: tuple[int, int] | None = None) -> Rep
         former=tuple([one.hex() for one in configuration.former]),
         ancestors=tuple([one.hex() for one in ancestors_of(configuration)]),
         is_home_replaced=replica.queues.shards.is_home_replaced,
+        level=replica.view.features.level,
     )
 
 
