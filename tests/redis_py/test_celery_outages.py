@@ -241,7 +241,7 @@ def test_the_wait_for_a_result_ends_at_its_timeout_and_can_be_resumed(node, name
 
 
 def test_a_worker_waits_for_a_cluster_that_it_has_never_reached(node, direct, name, monkeypatch):
-    from balsadb.redis.kombu_timeouts import Waiting, setting, waiting
+    from balsadb.redis.kombu.timeouts import Waiting, setting, waiting
 
     monkeypatch.setattr(sockets, "topologies", {})
 
@@ -267,7 +267,7 @@ def test_a_send_turns_to_the_next_broker_if_nothing_was_done(network, node, dire
 
 
 def test_old_receipts_are_dropped_only_while_there_are_many(direct, name):
-    from balsadb.redis.kombu_receipts import KEPT, KEY, Receipt, microseconds
+    from balsadb.redis.kombu.receipts import KEPT, KEY, Receipt, microseconds
 
     direct.zadd(name + KEY, dict.fromkeys(map(str, range(KEPT)), 1))
     sizes = []
@@ -279,8 +279,8 @@ def test_old_receipts_are_dropped_only_while_there_are_many(direct, name):
 
 @pytest.mark.parametrize(("delay", "bodies"), [(60, 1), (0, 2)])
 def test_delayed_parts_send_one_body_but_a_chord_may_run_again(network, direct, name, delay, bodies):
-    from balsadb.redis.kombu_receipts import chord_part, microseconds
-    from balsadb.redis.kombu_timeouts import setting
+    from balsadb.redis.kombu.receipts import chord_part, microseconds
+    from balsadb.redis.kombu.timeouts import setting
 
     with connect(network.address) as connection:
         for _ in range(2):
@@ -293,7 +293,7 @@ def test_delayed_parts_send_one_body_but_a_chord_may_run_again(network, direct, 
 
 
 def take_as_worker(connection, name, count):
-    from balsadb.redis.kombu_timeouts import Waiting, setting, waiting
+    from balsadb.redis.kombu.timeouts import Waiting, setting, waiting
 
     for number in range(count):
         connection.Producer().publish(number, name)

@@ -341,7 +341,7 @@ def test_a_message_is_requeued_at_the_first_attempt_beside_busy_workers(kombu, u
 
 @pytest.mark.parametrize(("rule", "prefix"), [("+eval", ""), ("+eval", "shop:"), ("-eval", "")])
 def test_a_worker_that_stops_requeues_its_messages_in_batches(kombu, url, rule, prefix, monkeypatch):
-    monkeypatch.setattr("balsadb.redis.kombu_unacked.BATCH", 40)
+    monkeypatch.setattr("balsadb.redis.kombu.unacked.BATCH", 40)
     options = {"global_keyprefix": prefix}
     as_worker = url.replace("//", "//worker:secret@")
     with Redis.from_url(url) as client:
@@ -489,7 +489,7 @@ def consume(kombu, connection, queue: str, prefetch: int, callback):
 @pytest.fixture
 def in_time(kombu, monkeypatch):
     """Batches count as delivered quickly, except the first, however busy the machine is."""
-    monkeypatch.setattr("balsadb.redis.kombu_take.HELD_SECONDS", 600)
+    monkeypatch.setattr("balsadb.redis.kombu.take.HELD_SECONDS", 600)
 
 
 @pytest.mark.usefixtures("in_time")
@@ -584,7 +584,7 @@ def test_a_message_that_another_worker_has_restored_and_taken_is_neither_deliver
         [(_, _, tag)] = consumer.channel.taken
         other.default_channel.qos.restore_by_tag(tag)
         again = other.default_channel.basic_get("held")
-        monkeypatch.setattr("balsadb.redis.kombu_take.HELD_SECONDS", 0)
+        monkeypatch.setattr("balsadb.redis.kombu.take.HELD_SECONDS", 0)
         while consumer.channel.taken:
             next(hub.loop)
         assert (again.payload, len(found), noted(url)) == (2, 2, 3)

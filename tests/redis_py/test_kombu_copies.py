@@ -113,7 +113,7 @@ def batch_held(kombu, url, name, found):
 def test_the_rest_of_a_batch_returns_as_new_after_its_copy_is_done(
     kombu, cluster, url, send, scheme, monkeypatch
 ):
-    monkeypatch.setattr("balsadb.redis.kombu_take.HELD_SECONDS", 600)
+    monkeypatch.setattr("balsadb.redis.kombu.take.HELD_SECONDS", 600)
     send(0, 1, 2)
     with batch_held(kombu, url, "billing", []), kombu.Connection(f"{scheme}://{cluster.servers[0]}") as other:
         for _ in range(3):

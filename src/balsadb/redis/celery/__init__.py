@@ -23,16 +23,16 @@ from celery.result import AsyncResult, ResultSet
 from kombu.utils.encoding import str_to_bytes
 from redis.client import PubSub
 
-from balsadb.redis.celery_deadline import punctual, with_deadline
-from balsadb.redis.celery_worker import Client, is_storing
+from balsadb.redis.celery.deadline import punctual, with_deadline
+from balsadb.redis.celery.worker import Client, is_storing
 from balsadb.redis.connection import ConnectionPool, SSLConnection
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
 from balsadb.redis.kombu import Channel
-from balsadb.redis.kombu_poller import CHECK_SECONDS
-from balsadb.redis.kombu_receipts import chord_part, microseconds
-from balsadb.redis.kombu_send import as_one_send
-from balsadb.redis.kombu_settings import OPTIONS, OWN_SCHEMES, in_words_of_redis_py, load_provider
-from balsadb.redis.kombu_timeouts import Budget, budget, is_waiting, setting
+from balsadb.redis.kombu.poller import CHECK_SECONDS
+from balsadb.redis.kombu.receipts import chord_part, microseconds
+from balsadb.redis.kombu.send import as_one_send
+from balsadb.redis.kombu.settings import OPTIONS, OWN_SCHEMES, in_words_of_redis_py, load_provider
+from balsadb.redis.kombu.timeouts import Budget, budget, is_waiting, setting
 from balsadb.redis.settings import split_query
 
 SUBSCRIBE_SECONDS: Final = 1.0

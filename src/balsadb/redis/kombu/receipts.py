@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from kombu.utils.uuid import uuid
 
-from balsadb.redis.kombu_limits import ALLOW_OOM
+from balsadb.redis.kombu.limits import ALLOW_OOM
 
 KEY: Final = "_kombu.receipts"
 KEPT: Final = 10_000

@@ -19,9 +19,9 @@ from kombu.utils.encoding import str_to_bytes
 from kombu.utils.json import dumps, loads
 from redis.exceptions import NoPermissionError
 
-from balsadb.redis.kombu_delivery import Delivery
-from balsadb.redis.kombu_limits import ALLOW_OOM, despite_limits
-from balsadb.redis.kombu_settle import Settler
+from balsadb.redis.kombu.delivery import Delivery
+from balsadb.redis.kombu.limits import ALLOW_OOM, despite_limits
+from balsadb.redis.kombu.settle import Settler
 
 # KEYS: the hash and the index of records, then the lists to push onto. ARGV: the tag, the SHA-1 of the record
 # as it was read, the push command and the message. A record that has changed belongs to another delivery:

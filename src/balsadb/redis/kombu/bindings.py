@@ -10,7 +10,7 @@ from typing import Any
 
 from kombu.transport import redis as theirs
 
-from balsadb.redis.kombu_limits import despite_limits
+from balsadb.redis.kombu.limits import despite_limits
 from balsadb.redis.shared_topology import SharedTopology
 
 

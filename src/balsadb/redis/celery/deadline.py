@@ -15,7 +15,7 @@ from typing import Any, Final
 from celery import exceptions
 
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
-from balsadb.redis.kombu_timeouts import Timed, budget, setting
+from balsadb.redis.kombu.timeouts import Timed, budget, setting
 
 CALL_SECONDS_MIN: Final = 2.0
 """A stored result is found however short the timeout is, also during a failover."""

@@ -1,4 +1,4 @@
-"""Lets a Celery worker and its tasks wait for the end of an outage (`kombu_timeouts.py`)."""
+"""Lets a Celery worker and its tasks wait for the end of an outage (`kombu/timeouts.py`)."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from celery import Task, signals
 from celery.app.defaults import DEFAULTS
 
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
-from balsadb.redis.kombu_limits import is_out_of_room
-from balsadb.redis.kombu_timeouts import RETRY_SECONDS, Budget, Waiting, budget, is_waiting, waiting
+from balsadb.redis.kombu.limits import is_out_of_room
+from balsadb.redis.kombu.timeouts import RETRY_SECONDS, Budget, Waiting, budget, is_waiting, waiting
 
 _CONTINUING: Final = Task.retry.__code__, Task.replace.__code__
 _COUNTING: Final = "INCR", "INCRBY", "RPUSH"

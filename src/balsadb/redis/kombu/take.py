@@ -30,10 +30,10 @@ from kombu.utils.json import loads
 from kombu.utils.uuid import uuid
 
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
-from balsadb.redis.kombu_acks import Acks
-from balsadb.redis.kombu_delivery import Delivery
-from balsadb.redis.kombu_limits import ALLOW_OOM
-from balsadb.redis.kombu_timeouts import is_waiting
+from balsadb.redis.kombu.acks import Acks
+from balsadb.redis.kombu.delivery import Delivery
+from balsadb.redis.kombu.limits import ALLOW_OOM
+from balsadb.redis.kombu.timeouts import is_waiting
 
 REFUSED_SECONDS: Final = 10.0
 """How long a channel uses kombu's own commands after a refusal."""
@@ -50,7 +50,7 @@ HELD_SECONDS: Final = 0.1
 # A message that can't be recorded has no tag, and is taken alone. So is any message while other lists have
 # some, so that queues take turns.
 #
-# A record has a new tag, and names the queue and no exchange (`kombu_delivery.py`). So any worker, also
+# A record has a new tag, and names the queue and no exchange (`delivery.py`). So any worker, also
 # kombu's own, restores just this copy, even if it has not declared the exchange.
 _TAKE: Final = f"""{ALLOW_OOM}local lists = {{unpack(KEYS, 3)}}
 local n = #lists

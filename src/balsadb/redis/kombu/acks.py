@@ -15,7 +15,7 @@ from typing import Any, Final
 import redis
 
 from balsadb.redis.errors import OutcomeUnknown
-from balsadb.redis.kombu_timeouts import is_waiting
+from balsadb.redis.kombu.timeouts import is_waiting
 
 UNANSWERED_MAX: Final = 128
 """With more commands than this in flight, the worker waits."""

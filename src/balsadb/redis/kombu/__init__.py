@@ -1,8 +1,8 @@
 """Importing this module registers `balsadb://` as a kombu transport.
 
 It is kombu's Redis transport with failover connections, and with the same keys and records. Messages are
-taken (`kombu_take.py`) and requeued (`kombu_unacked.py`) atomically. `kombu_poller.py` lets a worker wait.
-`kombu_send.py` queues a message at most once.
+taken (`take.py`) and requeued (`unacked.py`) atomically. `poller.py` lets a worker wait.
+`send.py` queues a message at most once.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from kombu.transport import TRANSPORT_ALIASES
 from kombu.transport import redis as theirs
 
 from balsadb.redis import connection as ours
-from balsadb.redis.kombu_bindings import Binding
-from balsadb.redis.kombu_delivery import Delivery
-from balsadb.redis.kombu_limits import ALLOW_OOM, Exempting, despite_limits
-from balsadb.redis.kombu_poller import Poller
-from balsadb.redis.kombu_send import Sending, ensure
-from balsadb.redis.kombu_settings import OPTIONS, OWN_SCHEMES, configure, load_provider, switch
-from balsadb.redis.kombu_take import Taking
-from balsadb.redis.kombu_timeouts import timed
-from balsadb.redis.kombu_unacked import QoS
+from balsadb.redis.kombu.bindings import Binding
+from balsadb.redis.kombu.delivery import Delivery
+from balsadb.redis.kombu.limits import ALLOW_OOM, Exempting, despite_limits
+from balsadb.redis.kombu.poller import Poller
+from balsadb.redis.kombu.send import Sending, ensure
+from balsadb.redis.kombu.settings import OPTIONS, OWN_SCHEMES, configure, load_provider, switch
+from balsadb.redis.kombu.take import Taking
+from balsadb.redis.kombu.timeouts import timed
+from balsadb.redis.kombu.unacked import QoS
 from balsadb.redis.shared_topology import SharedTopology
 
 

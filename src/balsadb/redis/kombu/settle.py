@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
 from balsadb.redis.failover import TIMEOUT
-from balsadb.redis.kombu_timeouts import RETRY_SECONDS, Waiting, is_waiting, setting, waiting
+from balsadb.redis.kombu.timeouts import RETRY_SECONDS, Waiting, is_waiting, setting, waiting
 
 POOL_SIZE: Final = 10
 """kombu's default of `max_connections`."""

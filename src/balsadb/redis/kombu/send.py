@@ -23,10 +23,10 @@ from kombu.utils.json import dumps
 
 from balsadb import errors
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
-from balsadb.redis.kombu_limits import is_out_of_room
-from balsadb.redis.kombu_receipts import KEY, receipt_for
-from balsadb.redis.kombu_take import REFUSED_SECONDS
-from balsadb.redis.kombu_timeouts import RETRY_SECONDS, Budget, Waiting, budget, is_waiting, setting, waiting
+from balsadb.redis.kombu.limits import is_out_of_room
+from balsadb.redis.kombu.receipts import KEY, receipt_for
+from balsadb.redis.kombu.take import REFUSED_SECONDS
+from balsadb.redis.kombu.timeouts import RETRY_SECONDS, Budget, Waiting, budget, is_waiting, setting, waiting
 
 _ensure_of_kombu: Final = kombu.Connection.ensure
 _retries_forever: Final = ContextVar("retries_forever", default=False)
