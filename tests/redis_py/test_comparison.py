@@ -43,12 +43,13 @@ def test_clients_and_pools():
 @pytest.mark.oracle
 @pytest.mark.slow
 @pytest.mark.extra
-def test_celerys_broker_and_backend():
+@pytest.mark.parametrize("scheme", ["balsadb", "redis"])
+def test_celerys_broker_and_backend(scheme):
     require_package("celery")
     from redis_py.comparison import brokers
 
     for seed in range(60):
-        assert brokers.compare_brokers(seed) == brokers.compare_backends(seed) == "same"
+        assert brokers.compare_brokers(seed, scheme) == brokers.compare_backends(seed, scheme) == "same"
 
 
 @pytest.mark.long

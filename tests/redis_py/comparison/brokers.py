@@ -1,4 +1,4 @@
-"""Gives Celery random settings with `balsadb://`, and the same with `redis://`.
+"""Gives Celery random settings for our transport and backend, and the same for its own with `redis://`.
 
 The broker is also looked at in a clone of its connection, as pools make them, and at its further URLs.
 """
@@ -53,7 +53,7 @@ def draw_settings(rng, table: dict) -> dict:
 
 
 def as_for_redis(
-    url: Url, names: dict, settings: dict, variables: Variables
+    url: Url, names: dict, settings: dict, variables: Variables, scheme: str
 ) -> tuple[Url, dict, tuple | None]:
     """Return a URL and TLS settings that leave nothing to defaults and variables, and the servers."""
     host = url.host or settings.get(names.get("host"))
@@ -73,7 +73,8 @@ def as_for_redis(
     tls["ssl_cert_reqs"] = (
         TLS["ssl_cert_reqs"] if tls["ssl_cert_reqs"] == "CERT_REQUIRED" else tls["ssl_cert_reqs"]
     )
-    plain = Url(is_tls, host or "localhost", port or 7001, username or "", password or "", database or 0, ())
+    port = port or (6379 if scheme == "redis" and url.host else 7001)
+    plain = Url(is_tls, host or "localhost", port, username or "", password or "", database or 0, ())
     return plain, {names["tls"]: tls | variables.files(tls)} if is_tls else {}, servers
 
 
@@ -99,20 +100,21 @@ def check(ours, theirs, servers, case) -> None:
     assert has_failover(ours), f"no failover: {case}"
 
 
-def compare_brokers(seed: int) -> str:
+def compare_brokers(seed: int, scheme: str = "balsadb") -> str:
     rng = random.Random(f"brokers {seed}")
     urls = [draw_url(rng) for _ in range(rng.choice((1, 2, 3)))]
     settings, variables = draw_settings(rng, BROKER), Variables.draw(rng)
     names = {"port": "broker_port", "username": "broker_user", "password": "broker_password"}
     names |= {"db": "broker_vhost", "tls": "broker_use_ssl"}
-    texts = [url.text("balsadb") for url in urls]
+    texts = [url.text(scheme) for url in urls]
+    named = {"broker_transport": "balsadb.redis.kombu:Transport"} if scheme == "redis" else {}
     broker = rng.choice((texts, ";".join(texts)))
-    with variables.applied(), application(settings | {"broker_url": broker}) as app:
+    with variables.applied(), application(settings | named | {"broker_url": broker}) as app:
         connection = app.connection_for_write()
         for number in range(len(urls) + 1):
             if rng.random() < 0.5 and number == 0:
                 connection = connection.clone()
-            plain, tls, servers = as_for_redis(urls[number % len(urls)], names, settings, variables)
+            plain, tls, servers = as_for_redis(urls[number % len(urls)], names, settings, variables, scheme)
             with application(settings | tls, broker=plain.text("redis")) as other:
                 theirs = broker_pool(other.connection_for_write())
             case = f"broker {number} of {broker}, {settings}, {variables}"
@@ -124,18 +126,16 @@ def compare_brokers(seed: int) -> str:
     return "same"
 
 
-def compare_backends(seed: int) -> str:
+def compare_backends(seed: int, scheme: str = "balsadb") -> str:
     rng = random.Random(f"backends {seed}")
     url, settings, variables = draw_url(rng), draw_settings(rng, BACKEND), Variables.draw(rng)
     names = {name: f"redis_{name}" for name in ("host", "port", "username", "password")}
-    plain, tls, servers = as_for_redis(url, names | {"tls": "redis_backend_use_ssl"}, settings, variables)
+    plain, tls, servers = as_for_redis(
+        url, names | {"tls": "redis_backend_use_ssl"}, settings, variables, scheme
+    )
     with application(settings | tls, backend=plain.text("redis")) as other:
         theirs = other.backend.client.connection_pool
-    with variables.applied(), application(settings, backend=url.text("balsadb")) as app:
-        check(
-            app.backend.client.connection_pool,
-            theirs,
-            servers,
-            f"{url.text('balsadb')}, {settings}, {variables}",
-        )
+    text = url.text("balsadb+redis" if scheme == "redis" else scheme)
+    with variables.applied(), application(settings, backend=text) as app:
+        check(app.backend.client.connection_pool, theirs, servers, f"{text}, {settings}, {variables}")
     return "same"

@@ -23,7 +23,10 @@ def run_seeds(first: int, count: int | None, seconds: float | None) -> bool:
         try:
             with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
                 outcomes.update(clients.compare(seed * CLIENTS_PER_SEED + n) for n in range(CLIENTS_PER_SEED))
-                outcomes.update([brokers.compare_brokers(seed), brokers.compare_backends(seed)])
+                scheme = "redis" if seed % 2 else "balsadb"
+                outcomes.update(
+                    [brokers.compare_brokers(seed, scheme), brokers.compare_backends(seed, scheme)]
+                )
         except Exception:
             print(f"again: make fuzz TARGET=settings SEED={seed} INPUTS=1")
             raise

@@ -1,13 +1,16 @@
-"""Importing this module registers `balsadb://` as a Celery broker and result backend.
+"""A result backend for Celery, and what its workers need of the transport, which imports this package.
 
-import balsadb.redis.celery
+    broker_url = "redis://db1:7001,db2:7001/0"
+    broker_transport = "balsadb.redis.kombu:Transport"
+    result_backend = "balsadb+redis://db1:7001,db2:7001/0"
 
-app = Celery(broker="balsadb://db1:7001,db2:7001", backend="balsadb://db1:7001,db2:7001/1")
+A program that imports it can use `balsadb://` URLs instead.
 """
 
 from __future__ import annotations
 
 import contextlib
+import inspect
 import re
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -16,7 +19,8 @@ from sys import is_finalizing
 from time import monotonic
 from typing import Any, Final
 
-from celery import exceptions, group, states
+from celery import Signature, chord, exceptions, group, states
+from celery.app import utils
 from celery.app.backends import BACKEND_ALIASES
 from celery.backends.redis import RedisBackend, ResultConsumer
 from celery.result import AsyncResult, ResultSet
@@ -24,15 +28,15 @@ from kombu.utils.encoding import str_to_bytes
 from redis.client import PubSub
 
 from balsadb.redis.celery.deadline import punctual, with_deadline
+from balsadb.redis.celery.report import with_transport
 from balsadb.redis.celery.worker import Client, is_storing
 from balsadb.redis.connection import ConnectionPool, SSLConnection
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
-from balsadb.redis.kombu import Channel
 from balsadb.redis.kombu.poller import CHECK_SECONDS
 from balsadb.redis.kombu.receipts import chord_part, microseconds
-from balsadb.redis.kombu.send import as_one_send
+from balsadb.redis.kombu.send import as_one_send, as_part_of
 from balsadb.redis.kombu.settings import OPTIONS, OWN_SCHEMES, in_words_of_redis_py, load_provider
-from balsadb.redis.kombu.timeouts import Budget, budget, is_waiting, setting
+from balsadb.redis.kombu.timeouts import SOCKET_TIMEOUT, Budget, budget, is_waiting, setting
 from balsadb.redis.settings import split_query
 
 SUBSCRIBE_SECONDS: Final = 1.0
@@ -185,7 +189,7 @@ class Backend(RedisBackend):
     def _sending(self) -> Iterator[None]:
         """Give a step of a send the broker's timeout."""
         options = self.app.pool.connection.transport.client.transport_options
-        seconds = {**options, **options.get(OPTIONS, {})}.get("socket_timeout") or Channel.socket_timeout
+        seconds = {**options, **options.get(OPTIONS, {})}.get("socket_timeout") or SOCKET_TIMEOUT
         with setting(is_storing, True), setting(budget, Budget(seconds)):
             yield
 
@@ -227,9 +231,12 @@ class Backend(RedisBackend):
         return re.sub(r"(://[^:]*:).*@", r"\1**@", start) + (query and f"?{query}")
 
 
+for kind in Signature, chord:
+    kind.apply_async = as_part_of(inspect.unwrap(group.apply_async).__code__, kind.apply_async)
 group.apply_async = as_one_send(group.apply_async)
 AsyncResult.get = with_deadline(AsyncResult.get)
 AsyncResult.wait = with_deadline(AsyncResult.wait)
 ResultSet.join_native = with_deadline(ResultSet.join_native)
+utils.filter_hidden_settings = with_transport(utils.filter_hidden_settings)
 for scheme in OWN_SCHEMES:
     BACKEND_ALIASES[scheme] = f"{__name__}:Backend"

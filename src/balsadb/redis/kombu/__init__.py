@@ -1,4 +1,6 @@
-"""Importing this module registers `balsadb://` as a kombu transport.
+"""A transport for kombu and Celery: `broker_transport = "balsadb.redis.kombu:Transport"`.
+
+Importing this package also registers it for `balsadb://` URLs.
 
 It is kombu's Redis transport with failover connections, and with the same keys and records. Messages are
 taken (`take.py`) and requeued (`unacked.py`) atomically. `poller.py` lets a worker wait.
@@ -8,6 +10,7 @@ taken (`take.py`) and requeued (`unacked.py`) atomically. `poller.py` lets a wor
 from __future__ import annotations
 
 from functools import cached_property
+from importlib.util import find_spec
 from typing import Any
 from urllib.parse import quote
 
@@ -21,9 +24,9 @@ from balsadb.redis.kombu.delivery import Delivery
 from balsadb.redis.kombu.limits import ALLOW_OOM, Exempting, despite_limits
 from balsadb.redis.kombu.poller import Poller
 from balsadb.redis.kombu.send import Sending, ensure
-from balsadb.redis.kombu.settings import OPTIONS, OWN_SCHEMES, configure, load_provider, switch
+from balsadb.redis.kombu.settings import DRIVER, OPTIONS, OWN_SCHEMES, configure, load_provider, switch
 from balsadb.redis.kombu.take import Taking
-from balsadb.redis.kombu.timeouts import timed
+from balsadb.redis.kombu.timeouts import SOCKET_TIMEOUT, timed
 from balsadb.redis.kombu.unacked import QoS
 from balsadb.redis.shared_topology import SharedTopology
 
@@ -42,8 +45,7 @@ class Channel(Sending, Taking, Binding):
     QoS = QoS
     connection_class = Connection
     connection_class_ssl = SSLConnection
-    socket_timeout = 60.0
-    """Timeout for a call in seconds. It is long because a send that times out may have an unknown outcome."""
+    socket_timeout = SOCKET_TIMEOUT
 
     @cached_property
     def _refresh_binding(self) -> Any:
@@ -101,10 +103,10 @@ class Channel(Sending, Taking, Binding):
 
 
 class Transport(theirs.Transport):
-    """kombu's Redis transport, configured by `balsadb://` URLs."""
+    """kombu's Redis transport, for a URL that may name several servers."""
 
     Channel = Channel
-    driver_name = "balsadb"
+    driver_name = DRIVER
     can_parse_url = True
 
     def __init__(self, client: Any, **options: Any) -> None:
@@ -131,10 +133,13 @@ class Transport(theirs.Transport):
         client = self.client
         password = quote(client.password or "", safe="") if include_password else mask
         login = f"{quote(client.userid or '', safe='')}:{password}@" if client.password else ""
-        return f"balsadb{'s' if client.ssl else ''}://{login}{client.hostname}/{client.virtual_host}"
+        scheme = "balsadb" if client.transport_cls in OWN_SCHEMES else "redis"  # Flower reads this URL
+        return f"{scheme}{'s' if client.ssl else ''}://{login}{client.hostname}/{client.virtual_host}"
 
 
 kombu.Connection.ensure = ensure
 kombu.Connection.switch = switch
 for scheme in OWN_SCHEMES:
     TRANSPORT_ALIASES[scheme] = f"{__name__}:Transport"
+if find_spec("celery"):  # an application may name only the transport, and its workers must wait in an outage
+    import balsadb.redis.celery  # noqa: F401

@@ -7,13 +7,16 @@ may have queued the message. A sender that must not fail keeps waiting for that 
 from __future__ import annotations
 
 import contextlib
+import inspect
 import logging
+import traceback
 from collections.abc import Callable
 from contextvars import ContextVar
 from functools import wraps
 from math import inf
 from time import monotonic, sleep
-from typing import Any, Final
+from types import CodeType
+from typing import Any, Final, NoReturn
 
 import kombu
 import redis
@@ -91,13 +94,33 @@ def as_one_send(send: Callable[..., Any]) -> Callable[..., Any]:
             with setting(_parts, parts):
                 return send(*args, **named)
         except (OperationalError, redis.RedisError) as error:
-            if not parts:
-                raise
-            partly = PerhapsSent("some of the messages are queued, and the others perhaps not")
-            partly.__cause__ = error
-            raise OperationalError(str(partly)) from partly
+            if parts:
+                _fail_in_part("some of the messages are queued, and the others perhaps not", error)
+            raise
 
     return wrapped
+
+
+def as_part_of(whole: CodeType, send: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap a step of `whole`, for a call that began without `as_one_send`, and has loaded the transport."""
+
+    @wraps(send)
+    def wrapped(*args: Any, **named: Any) -> Any:
+        try:
+            return send(*args, **named)
+        except (OperationalError, redis.RedisError) as error:
+            callers = traceback.walk_stack(inspect.currentframe())
+            if _parts.get() is None and any(frame.f_code is whole for frame, _ in callers):
+                _fail_in_part("some of the messages may be queued", error)
+            raise
+
+    return wrapped
+
+
+def _fail_in_part(text: str, error: Exception) -> NoReturn:
+    partly = PerhapsSent(text)
+    partly.__cause__ = error
+    raise OperationalError(text) from partly
 
 
 class Sending(theirs.Channel):

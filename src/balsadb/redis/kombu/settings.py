@@ -10,6 +10,7 @@ import re
 from typing import Any, Final
 
 from kombu import Connection
+from kombu.transport import get_transport_cls
 from kombu.utils.imports import symbol_by_name
 
 from balsadb.client.config.servers import SCHEMES
@@ -17,6 +18,7 @@ from balsadb.redis.settings import find_settings, list_servers, split_query
 
 OPTIONS: Final = "connection"
 """The transport option that holds a URL's other settings for redis-py."""
+DRIVER: Final = "balsadb"
 SCHEME_OF_TLS: Final = "balsadbs"
 OWN_SCHEMES: Final = "balsadb", SCHEME_OF_TLS
 _ATTRIBUTES: Final = {"userid": "username", "password": "password", "virtual_host": "db", "port": "port"}
@@ -43,8 +45,15 @@ class Alternate(str):
         return made
 
 
-def _is_ours(url: str) -> bool:
-    return url.startswith(tuple(f"{scheme}://" for scheme in OWN_SCHEMES))
+def _own_transport(client: Any, url: str) -> Any:
+    """Return our transport, as the program has named it, if a URL is for it; else None."""
+    scheme, mark, _ = url.partition("://")
+    if not mark or scheme not in SCHEMES:
+        return None
+    named = client._initial_params["transport"]
+    if named and named not in OWN_SCHEMES and get_transport_cls(named).driver_name == DRIVER:
+        return named
+    return scheme if scheme in OWN_SCHEMES else None
 
 
 def in_words_of_redis_py(url: str) -> str:
@@ -77,7 +86,7 @@ def configure(client: Any) -> None:
         client.heartbeat = float(settings.pop("heartbeat", 0)) or client.heartbeat
         client.transport_options = {**client.transport_options, OPTIONS: settings}
     client.given = client.hostname.given
-    client.alt = [Alternate.of(url) if _is_ours(url) else url for url in client.alt]
+    client.alt = [Alternate.of(url) if _own_transport(client, url) else url for url in client.alt]
 
 
 def _find_settings(client: Any) -> dict[str, Any]:
@@ -106,7 +115,8 @@ def switch(client: Any, url: str) -> None:
     url = url.url if isinstance(url, Alternate) else url
     if isinstance(client.hostname, Servers):
         client.given = client.hostname.given
-    if not (_is_ours(url) or hasattr(client, "given")):
+    transport = _own_transport(client, url)
+    if not (transport or hasattr(client, "given")):
         _switch_of_kombu(client, url)
         return
     vars(client).setdefault("given", {**dict.fromkeys(_ATTRIBUTES), "ssl": client.ssl})
@@ -117,7 +127,7 @@ def switch(client: Any, url: str) -> None:
         attributes = {name: getattr(client, name) for name in client.given}
     client._initial_params.update(attributes)
     vars(client).update(attributes)
-    _switch_of_kombu(client, "" if _is_ours(url) else url)
-    if _is_ours(url):
+    _switch_of_kombu(client, "" if transport else url)
+    if transport:
         client.hostname = url
-        client.transport_cls = url.partition("://")[0]
+        client.transport_cls = transport

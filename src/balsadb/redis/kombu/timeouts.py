@@ -21,6 +21,8 @@ from balsadb.redis.connection import Blocking
 from balsadb.redis.errors import NotApplied, OutcomeUnknown
 from balsadb.redis.failover import TIMEOUT
 
+SOCKET_TIMEOUT: Final = 60.0
+"""The broker's default, in seconds. It is long because a send that times out may have an unknown outcome."""
 FOREVER: Final = 1e9
 RETRY_SECONDS: Final = 1.0
 """Once a timeout is used up, a retry needs a pause of this length, and may take as long."""
