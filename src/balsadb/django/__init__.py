@@ -1,6 +1,6 @@
 """A cache backend for Django.
 
-    CACHES = {"default": {"BACKEND": "balsadb.django.Cache", "LOCATION": ["balsadb://db1,db2,db3/1"]}}
+    CACHES = {"default": {"BACKEND": "balsadb.django.Cache", "LOCATION": "redis://db1:7001,db2:7001/1"}}
 
 See `docs/redis-py-reference.md` for its options.
 """

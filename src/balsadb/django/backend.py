@@ -1,8 +1,9 @@
-"""Django's Redis backend, with one client for each process."""
+"""Django's Redis backend, with one client for each process, and some additions of django-redis."""
 
 from __future__ import annotations
 
 import contextlib
+import re
 import weakref
 from collections.abc import Callable, Coroutine, Sequence
 from functools import cached_property
@@ -12,8 +13,10 @@ from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.core.cache.backends.redis import RedisCache
 from django.core.signals import setting_changed
+from redis.lock import Lock
 
 from balsadb.django.client import CacheClient
+from balsadb.django.ignoring import django_redis_setting, ignorable
 from balsadb.django.options import read_location
 from balsadb.django.session_keys import SessionKey, is_of_session
 
@@ -42,7 +45,18 @@ class Cache(RedisCache):
     def __init__(self, server: str | Sequence[str], params: dict[str, Any]) -> None:
         super().__init__([server] if isinstance(server, str) else list(server), params)
         self._class = CacheClient
-        self._has_local = bool(self._options.get("local_cache"))
+
+    get = ignorable(RedisCache.get, lambda key, default=None, version=None: default)
+    get_many = ignorable(RedisCache.get_many, lambda keys, version=None: {})
+    has_key = ignorable(RedisCache.has_key)
+    add = ignorable(RedisCache.add)
+    set = ignorable(RedisCache.set)
+    set_many = ignorable(RedisCache.set_many)
+    touch = ignorable(RedisCache.touch)
+    incr = ignorable(RedisCache.incr)
+    delete = ignorable(RedisCache.delete)
+    delete_many = ignorable(RedisCache.delete_many)
+    clear = ignorable(RedisCache.clear)
 
     # Before 6.1, Django builds these from `aget`, `aset` and `adelete`, so they are not atomic.
     aincr = _twin_of("incr")
@@ -50,27 +64,77 @@ class Cache(RedisCache):
     aget_many = _twin_of("get_many")
     aset_many = _twin_of("set_many")
     adelete_many = _twin_of("delete_many")
+    aincr_version = _twin_of("incr_version")
+
+    @ignorable
+    def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        """Move a value to another version. Its steps ignore no error, which would pass for a missing key."""
+        old: int = self.version if version is None else version
+        if (value := super().get(key, self._missing_key, old)) is self._missing_key:
+            raise ValueError(f"Key '{key}' not found")
+        super().set(key, value, version=old + delta)
+        super().delete(key, old)
+        return old + delta
+
+    def ttl(self, key: Any, version: int | None = None) -> int | None:
+        """Return the seconds until a key expires: 0 if it does not exist, and None if it never does."""
+        return self._cache.ttl(self.make_and_validate_key(key, version))
+
+    def lock(
+        self,
+        key: Any,
+        version: int | None = None,
+        timeout: float | None = None,
+        sleep: float = 0.1,
+        blocking: bool = True,
+        blocking_timeout: float | None = None,
+        *,
+        thread_local: bool = True,
+    ) -> Lock:
+        """Return a lock of redis-py, under the name that django-redis gives it. It ignores no error."""
+        name = self.make_key(key, version)
+        return Lock(self._cache.get_client(), name, timeout, sleep, blocking, blocking_timeout, thread_local)
+
+    @ignorable
+    def delete_pattern(
+        self,
+        pattern: str,
+        version: int | None = None,
+        prefix: str | None = None,
+        *,
+        itersize: int | None = None,
+    ) -> int:
+        """Delete the keys of one prefix and version that match a glob pattern, and return their number."""
+        prefix = _literal(self.key_prefix if prefix is None else prefix)
+        whole = self.key_func(pattern, prefix, _literal(self.version if version is None else version))
+        return self._cache.delete_pattern(whole, itersize)
 
     def make_and_validate_key(self, key: Any, version: int | None = None) -> str:
         """Return a key's name in the database. That of a session is marked, whatever KEY_FUNCTION does."""
         name: str = super().make_and_validate_key(key, version)
-        return SessionKey(name) if self._has_local and is_of_session(key) else name
+        return SessionKey(name) if self._cache.local_bytes and is_of_session(key) else name
 
     @cached_property
     def _cache(self) -> CacheClient:
-        wanted = self._class, self._servers, dict(self._options)
+        options = {"IGNORE_EXCEPTIONS": django_redis_setting("IGNORE_EXCEPTIONS", False), **self._options}
+        wanted = self._class, self._servers, options
         while True:  # of the clients that threads add at the same time, all use the first
             for made_from, reference in _clients.copy():
                 if made_from == wanted and (client := reference()) is not None:
                     if self._is_in_settings():
                         _kept.add(client)
                     return client
-            new = self._class([read_location(self._servers)], **self._options)
+            new = self._class([read_location(self._servers)], **options)
             _clients.append((wanted, weakref.ref(new, _remove)))
 
     def _is_in_settings(self) -> bool:
         places = [one.get("LOCATION", "") for one in settings.CACHES.values()] if settings.configured else []
         return any(self._servers == ([place] if isinstance(place, str) else list(place)) for place in places)
+
+
+def _literal(part: object) -> str:
+    """Return a glob pattern that matches only this part of a key."""
+    return re.sub(r"[\\*?\[]", r"\\\g<0>", str(part))
 
 
 def _remove(dead: weakref.ref[CacheClient]) -> None:

@@ -5,32 +5,39 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
+from itertools import batched
 from typing import Any, Final
 
 from django.core.cache.backends.redis import RedisCacheClient
 
 from balsadb.django.entries import drop_everywhere
 from balsadb.django.local import LocalCache
-from balsadb.django.options import choose_pool
+from balsadb.django.options import choose_pool, read_options, refuse_unknown
 from balsadb.django.requests import request_began_at
 from balsadb.django.session_keys import SessionKey
 from balsadb.redis import ConnectionPool, Redis
-from balsadb.util.values import read_size
+from balsadb.util.values import read_flag, read_size
 
 UNLIMITED: Final = 2**31
 """The default `max_connections`. That of redis-py would limit how many threads a process can have."""
+SCAN_COUNT: Final = 1000
 
 
 class CacheClient(RedisCacheClient):
     """Keeps one redis-py client, where Django makes one for each call, and perhaps a local cache."""
 
-    def __init__(self, servers: list[str], local_cache: object = None, **options: Any) -> None:
-        super().__init__(servers, **options)
-        self._local_bytes = read_size(local_cache or 0, "local_cache")
+    def __init__(self, servers: list[str], /, **given: Any) -> None:
+        url, options = read_options(servers[0], given)
+        self.local_bytes = read_size(options.pop("local_cache", 0) or 0, "local_cache")
+        self.ignores_errors = read_flag(options.pop("ignore_exceptions", False), "IGNORE_EXCEPTIONS")
+        if self.ignores_errors:  # or else each call of a page would wait for its timeout
+            options.setdefault("circuit_breaker", True)
+        super().__init__([url], **options)
         self._pool_class: Any = choose_pool(self._pool_class)
         if issubclass(self._pool_class, ConnectionPool):
             self._pool_options.setdefault("max_connections", UNLIMITED)
         self._open()
+        refuse_unknown(self._pools[0], given)
 
     def _open(self) -> None:
         """Make all that a fork can't share. Even a pool's lock may be held by a thread of the parent."""
@@ -38,7 +45,7 @@ class CacheClient(RedisCacheClient):
         self._pools = {0: pool}
         self._redis = Redis(connection_pool=pool)
         self._encode = pool.get_encoder().encode
-        self._local = LocalCache(pool, self._local_bytes) if self._local_bytes else None
+        self._local = LocalCache(pool, self.local_bytes) if self.local_bytes else None
         self._pid = os.getpid()
 
     def get_client(self, key: str | None = None, *, write: bool = False) -> Redis:
@@ -82,6 +89,11 @@ class CacheClient(RedisCacheClient):
             found.update(zip(missing, client.mget(missing), strict=True))
         loads = self._serializer.loads
         return {key: loads(found[name]) for name, key in names.items() if found[name] is not None}
+
+    def ttl(self, key: str) -> int | None:
+        """Return the seconds until a key expires: 0 if it does not exist, and None if it never does."""
+        seconds: Any = self.get_client(key).ttl(key)
+        return None if seconds == -1 else max(int(seconds), 0)
 
     # ------------------------------------------------------------------ writes
 
@@ -127,6 +139,16 @@ class CacheClient(RedisCacheClient):
         """Delete several keys."""
         with self._changing(keys):
             super().delete_many(keys)
+
+    def delete_pattern(self, pattern: str, count: int | None) -> int:
+        """Delete the keys that match a pattern, `count` in each step, and return their number."""
+        client: Any = self.get_client(write=True)
+        count = count or SCAN_COUNT
+        deleted = 0
+        for keys in batched(client.scan_iter(match=pattern, count=count), count, strict=False):
+            with self._changing(keys):
+                deleted += client.delete(*keys)
+        return deleted
 
     def clear(self) -> Any:
         """Delete all keys of the database."""

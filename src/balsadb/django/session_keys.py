@@ -12,6 +12,7 @@ from django.conf import settings
 
 _OF_DJANGO: Final = "django.contrib.sessions."
 """The beginning of the keys of Django's own engines, and of ours."""
+_COPIES: Final = f"{_OF_DJANGO}cached_db"
 
 
 class SessionKey(str):
@@ -25,3 +26,8 @@ def is_of_session(key: object) -> bool:
     engine = sys.modules.get(settings.SESSION_ENGINE) if settings.configured else None
     prefix = getattr(getattr(engine, "SessionStore", None), "cache_key_prefix", _OF_DJANGO)
     return isinstance(key, str) and key.startswith((_OF_DJANGO, prefix))
+
+
+def is_only_in_cache(key: object) -> bool:
+    """Tell whether a key is that of a session, and no copy of one in Django's database."""
+    return is_of_session(key) and not str(key).startswith(_COPIES)
