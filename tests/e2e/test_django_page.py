@@ -2,9 +2,11 @@
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import sys
+from collections import defaultdict
 from pathlib import Path
 
 import pytest
@@ -20,6 +22,7 @@ PROGRAMS = {
     "balsadb": f'exec "{sys.executable}" -P -m balsadb "$@"',
     "celery": f'exec "{sys.executable}" -m celery "$@"',
     "python": f'exec "{sys.executable}" "$@"',
+    "pytest": f'exec "{sys.executable}" -m pytest "$@"',
     "scp": 'exec cp "$1" "$2" "../${3%%:*}/${3#*:}"',
 }
 
@@ -34,7 +37,9 @@ def end(process):
 def test_the_page_leads_from_nothing_to_a_project_that_survives_a_machine(tmp_path):
     require("curl")
     require_package("celery")
+    require("openssl")
     require_package("django")
+    require_package("environ")
     for name in "bin", "desk", "db1", "db2", "db3":
         (tmp_path / name).mkdir()
     for name, script in PROGRAMS.items():
@@ -45,23 +50,25 @@ def test_the_page_leads_from_nothing_to_a_project_that_survives_a_machine(tmp_pa
             (tmp_path / "desk" / block.lines[0].removeprefix("# ")).write_text("\n".join(block.lines))
     clean = {name: value for name, value in os.environ.items() if not name.startswith("BALSADB_")}
     clean |= {"PATH": f"{tmp_path / 'bin'}:{clean['PATH']}", "no_proxy": "*"}
-    exported, jobs = {}, {}
+    exports, jobs = [], defaultdict(list)
     network = Network(["desk", "db1", "db2", "db3"], tmp_path, like_debian=True)
     with network, contextlib.ExitStack() as stack:
         for step in steps(TEXT):
             name = step.machine or "desk"
             if step.command.startswith("export "):
-                exported |= dict(word.split("=", 1) for word in step.command.split()[1:])
+                exports.append(step.command)
                 continue
-            if step.command == "kill -9 %1":
-                end(jobs[name])
+            if step.command.startswith("kill "):
+                for number in re.findall(r"%(\d)", step.command):
+                    end(jobs[name][int(number) - 1])
                 continue
-            line = f"cd '{tmp_path / name}' && {step.command.removesuffix('&')}"
+            before = [f"cd '{tmp_path / name}'", *(() if step.machine else exports)]
+            line = " && ".join([*before, step.command.removesuffix("&")])
             output = tmp_path / f"line-{step.line}.log"
             with output.open("w") as log:
                 process = subprocess.Popen(
                     network.machines[name].inside("bash", "-c", line),
-                    env=clean if step.machine else clean | exported,
+                    env=clean,
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,
@@ -69,7 +76,7 @@ def test_the_page_leads_from_nothing_to_a_project_that_survives_a_machine(tmp_pa
                 )
             stack.callback(end, process)
             if step.command.endswith("&"):
-                jobs[name] = process
+                jobs[name].append(process)
                 continue
             assert process.wait(180) == 0, f"{step.command}\n{output.read_text()}"
             assert not step.shown or output.read_text().splitlines() == step.shown, step.command

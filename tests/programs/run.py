@@ -36,6 +36,8 @@ OF_MODULES = {
     *("langchain_js", "node_search", "redis_om", "redis_om_node", "redisvl", "search"),
 }
 """The programs that a Redis without modules can't run."""
+OF_GUIDES = {"airflow": 900, "django_environ": 180}
+"""The programs that start a cluster of their own and kill its leaders, with their time limits."""
 SECONDS_MAX = 90
 START = """
 import asyncio, inspect, programs.use_{name} as program
@@ -48,6 +50,7 @@ def run(name: str, url: str, cluster_url: str = "") -> str | None:
     """Run one program on an empty server; return what it said when it failed."""
     with redis.Redis.from_url(url) as server:
         server.flushdb() if url.count("/") > 2 else server.flushall()
+    seconds = OF_GUIDES.get(name, SECONDS_MAX)
     with tempfile.TemporaryFile("w+", errors="replace") as output:
         try:
             done = subprocess.run(
@@ -61,12 +64,12 @@ def run(name: str, url: str, cluster_url: str = "") -> str | None:
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
-                timeout=SECONDS_MAX,
+                timeout=seconds,
             )
             if done.returncode == 0:
                 return None
         except subprocess.TimeoutExpired:
-            print(f"not done after {SECONDS_MAX} s", file=output)
+            print(f"not done after {seconds} s", file=output)
         output.seek(0)
         return output.read()
 
@@ -86,6 +89,11 @@ def run_all(where: str, url: str, names: list[str], cluster_url: str = "") -> in
     return failed
 
 
+def for_redis(names: list[str]) -> list[str]:
+    """Return the programs that also run on a Redis."""
+    return sorted(set(names) - OF_MODULES - set(OF_GUIDES))
+
+
 def run_on_both(names: list[str]) -> int:
     """Run programs on a cluster and on a Redis at the same time."""
     from balsadb.testing import LocalCluster
@@ -101,7 +109,7 @@ def run_on_both(names: list[str]) -> int:
         cluster_url = f"balsadb://{','.join(cluster.servers)}"
         running = [
             pool.submit(run_all, "BalsaDB", f"redis://{cluster.servers[0]}", names, cluster_url),
-            pool.submit(run_all, "Redis", f"redis://127.0.0.1:{port}", sorted(set(names) - OF_MODULES)),
+            pool.submit(run_all, "Redis", f"redis://127.0.0.1:{port}", for_redis(names)),
         ]
         return sum(done.result() for done in running)
 
@@ -160,8 +168,9 @@ def main() -> None:
     parser.add_argument("--spread", action="store_true", help="through the proxy, in a spread database")
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(PROGRAMS))
     options = parser.parse_args()
-    names = options.names or (OF_INDEPENDENT_KEYS if options.spread else PROGRAMS)
     options.proxy = options.proxy or options.shard or options.spread or options.kills
+    usual = [name for name in PROGRAMS if not (name in OF_GUIDES and (options.url or options.proxy))]
+    names = options.names or (OF_INDEPENDENT_KEYS if options.spread else usual)
     if options.url:
         failed = run_all("", options.url, names)
     else:
@@ -170,7 +179,7 @@ def main() -> None:
             if options.proxy
             else run_on_both(names)
         )
-    runs = len(names) + (0 if options.url or options.proxy else len(set(names) - OF_MODULES))
+    runs = len(names) + (0 if options.url or options.proxy else len(for_redis(names)))
     print(f"{runs - failed} passed, {failed} failed")
     sys.exit(failed and 1)
 

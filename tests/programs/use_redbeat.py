@@ -1,4 +1,4 @@
-"""celery-redbeat: a schedule of Celery that is kept in Redis. At a cluster it is on `balsadb://`."""
+"""celery-redbeat: a schedule of Celery that is kept in Redis. At a cluster it has our transport."""
 
 from celery import Celery
 from redbeat import RedBeatSchedulerEntry
@@ -6,13 +6,14 @@ from redbeat import RedBeatSchedulerEntry
 from kit.waiting import wait_until
 from programs.place import CLUSTER_URL, URL, running
 
-url = CLUSTER_URL or URL
-app = Celery("programs.use_redbeat", broker=url, backend=url)
+url = CLUSTER_URL.replace("balsadb://", "redis://") or URL
+app = Celery("programs.use_redbeat", broker=url, backend=f"balsadb+{url}" if CLUSTER_URL else url)
 app.conf.update(redbeat_redis_url=URL, beat_max_loop_interval=1, redbeat_lock_timeout=30)
 if CLUSTER_URL:
-    import balsadb.redis.celery
+    import balsadb.redis
 
-    app.conf.redbeat_redis_url = "balsadb://"  # is only printed
+    app.conf.broker_transport = "balsadb.redis.kombu:Transport"
+    app.conf.redbeat_redis_url = "redis://"  # is only printed
     app.redbeat_redis = balsadb.redis.Redis.from_url(url, decode_responses=True)
 
 

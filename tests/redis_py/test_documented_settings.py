@@ -56,7 +56,8 @@ assert app.AsyncResult("id").get(timeout=10) == 7
 """
 SHOP = """
 open("shop.py", "w").write(
-    f"import balsadb.redis.celery, celery; app = celery.Celery(broker='balsadb://{SERVERS}', {BACKEND})"
+    f"import celery; app = celery.Celery(broker='redis://{SERVERS}', {BACKEND});"
+    "app.conf.broker_transport = 'balsadb.redis.kombu:Transport'"
 )
 """
 FLOWER = f"""
@@ -124,6 +125,20 @@ async def main():
     await broker.startup()
     await broker.task(task_name="job")(nothing).kiq()
     assert b"job" in (await anext(broker.listen())).data
+asyncio.run(main())
+"""
+FASTSTREAM = """
+from faststream.redis import RedisBroker
+async def main():
+    broker = eval(CODE[0].replace('host="', 'host="127.0.0.1:1,'))  # the first server is down
+    got = asyncio.Queue()
+    @broker.subscriber(list="jobs")
+    async def take(job: str):
+        got.put_nowait(job)
+    await broker.start()
+    await broker.publish("job", list="jobs")
+    assert await got.get() == "job"
+    await broker.stop()
 asyncio.run(main())
 """
 ARQ = """
@@ -197,10 +212,11 @@ USES = {
         ("SAQ", "saq", SAQ),
         ("arq", "arq", ARQ.format("assigned(CODE[0])['redis_pool']")),
         ("taskiq", "taskiq_redis", TASKIQ),
+        ("FastStream", "faststream", FASTSTREAM),
     ],
 }
 """For each section: how a row begins, the package that it needs, and a program that uses the row's `CODE`."""
-ELSEWHERE = ("[Sentinel]", "`balsadb://`", "`balsadb proxy", "[`balsadb proxy", "ioredis")
+ELSEWHERE = ("[Sentinel]", "[`balsadb.redis`]", "`balsadb proxy", "[`balsadb proxy", "ioredis")
 """Rows that only point to another section, or that are not for Python."""
 
 

@@ -1,0 +1,100 @@
+"""Airflow with CeleryExecutor and the settings of docs/programs.md: a DAG runs while leaders are killed."""
+
+import contextlib
+import json
+import os
+import sqlite3
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from balsadb.testing import LocalCluster, free_ports, is_free
+from kit.waiting import wait_until
+from kit.workers import Worker, noted_runs
+from programs.guides import blocks, kill_leader
+
+ROOT = Path(__file__).parents[2]
+ENVIRONMENT = ROOT / "build/programs/airflow"
+"""Airflow limits the versions of many libraries, so it shares none with the other programs."""
+AIRFLOW = str(ENVIRONMENT / "bin/airflow")
+TASKS = 9
+
+DAG = f"""
+import os
+from airflow.sdk import dag, task
+from kit.workers import note_run
+
+@task
+def step(number):
+    note_run(os.environ["AIRFLOW_HOME"] + "/runs", number)
+
+@dag
+def steps():
+    tasks = [step(number) for number in range({TASKS})]
+    for before, after in zip(tasks, tasks[3:]):
+        before >> after
+
+steps()
+"""
+BROKER = """
+import json
+from airflow.providers.celery.executors.celery_executor_utils import app
+with app.connection_for_read() as broker:
+    print(json.dumps([broker.transport.driver_name, broker.default_channel.visibility_timeout]))
+"""
+
+
+def install():
+    uv = sys.executable, "-m", "uv", "--quiet"
+    subprocess.run([*uv, "venv", "--allow-existing", "--python", sys.executable, ENVIRONMENT], check=True)
+    packages = "apache-airflow", "apache-airflow-providers-celery", "celery[redis]", "--editable", ROOT
+    subprocess.run([*uv, "pip", "install", "--upgrade", "--python", ENVIRONMENT, *packages], check=True)
+
+
+def configure(home, servers, port):
+    (text,) = blocks("programs.md", "ini")
+    (home / "airflow.cfg").write_text(text.replace("db1:7001,db2:7001,db3:7001", ",".join(servers)))
+    (home / "dags").mkdir()
+    (home / "dags/steps.py").write_text(DAG)
+    os.environ.update(
+        AIRFLOW_HOME=str(home),
+        AIRFLOW__CORE__EXECUTOR="CeleryExecutor",
+        AIRFLOW__CORE__LOAD_EXAMPLES="false",
+        AIRFLOW__CORE__DAGS_ARE_PAUSED_AT_CREATION="false",
+        AIRFLOW__API__BASE_URL=f"http://127.0.0.1:{port}",
+        AIRFLOW__API_AUTH__JWT_SECRET=os.urandom(64).hex(),
+        PATH=f"{ENVIRONMENT / 'bin'}{os.pathsep}{os.environ['PATH']}",
+        no_proxy="*",
+    )
+
+
+def query(home, text):
+    with contextlib.closing(sqlite3.connect(home / "airflow.db", timeout=60)) as database:
+        return database.execute(text).fetchall()
+
+
+def main():
+    install()
+    with tempfile.TemporaryDirectory() as directory, LocalCluster(nodes=3) as cluster:
+        home = Path(directory)
+        (port,) = free_ports(1)
+        configure(home, cluster.servers, port)
+        for words in "db migrate", "dags reserialize", "dags trigger steps":
+            subprocess.run([AIRFLOW, *words.split()], check=True)
+        said = subprocess.check_output([ENVIRONMENT / "bin/python", "-c", BROKER], text=True)
+        assert json.loads(said.splitlines()[-1]) == ["balsadb", 24 * 3600], said
+
+        with contextlib.ExitStack() as running:
+            running.enter_context(Worker([AIRFLOW, "api-server", "--host", "127.0.0.1", "--port", str(port)]))
+            wait_until(lambda: not is_free("127.0.0.1", port), 180, "the API server", every=0.5)
+            for words in "celery worker --concurrency 2", "scheduler":
+                running.enter_context(Worker([AIRFLOW, *words.split(), "--skip-serve-logs"]))
+            for count in 1, 4:
+                wait_until(lambda count=count: len(noted_runs(home / "runs")) >= count, 240, "tasks")
+                kill_leader(cluster)
+                assert len(noted_runs(home / "runs")) < TASKS, "the leader was killed too late"
+            ended = "SELECT state FROM dag_run WHERE state IN ('success', 'failed')"
+            assert wait_until(lambda: query(home, ended), 240, "the DAG", every=1) == [("success",)]
+        assert query(home, "SELECT state, try_number FROM task_instance") == [("success", 1)] * TASKS
+        assert sorted(map(int, noted_runs(home / "runs"))) == list(range(TASKS))
