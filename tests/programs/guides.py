@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import socket
+
+from kit.waiting import wait_until
 from operations_page import DOCS, Block, read
 
 
@@ -9,6 +12,12 @@ def blocks(page: str, language: str) -> list[str]:
     """Return a page's code blocks of one language."""
     parts = read((DOCS / page).read_text())
     return ["\n".join(part.lines) for part in parts if isinstance(part, Block) and part.language == language]
+
+
+def wait_for_port(port: int) -> None:
+    """Wait until a web server on this machine listens."""
+    address = "127.0.0.1", port
+    wait_until(lambda: socket.create_connection(address), 180, "the web server", despite=OSError).close()
 
 
 def kill_leader(cluster) -> None:

@@ -9,25 +9,30 @@ import sys
 import tempfile
 from pathlib import Path
 
-from balsadb.testing import LocalCluster, free_ports, is_free
+from balsadb.testing import LocalCluster, free_ports
 from kit.waiting import wait_until
 from kit.workers import Worker, noted_runs
-from programs.guides import blocks, kill_leader
+from programs.guides import blocks, kill_leader, wait_for_port
 
 ROOT = Path(__file__).parents[2]
 ENVIRONMENT = ROOT / "build/programs/airflow"
 """Airflow limits the versions of many libraries, so it shares none with the other programs."""
 AIRFLOW = str(ENVIRONMENT / "bin/airflow")
 TASKS = 9
+HELD = 0, 3
+"""The tasks that end only when a leader has been killed. Each has a successor."""
 
 DAG = f"""
 import os
 from airflow.sdk import dag, task
+from kit.waiting import wait_until
 from kit.workers import note_run
 
 @task
 def step(number):
-    note_run(os.environ["AIRFLOW_HOME"] + "/runs", number)
+    os.chdir(os.environ["AIRFLOW_HOME"])
+    note_run("runs", number)
+    wait_until(lambda: number not in {HELD} or os.path.exists(f"release-{{number}}"), 240)
 
 @dag
 def steps():
@@ -87,13 +92,13 @@ def main():
 
         with contextlib.ExitStack() as running:
             running.enter_context(Worker([AIRFLOW, "api-server", "--host", "127.0.0.1", "--port", str(port)]))
-            wait_until(lambda: not is_free("127.0.0.1", port), 180, "the API server", every=0.5)
+            wait_for_port(port)
             for words in "celery worker --concurrency 2", "scheduler":
                 running.enter_context(Worker([AIRFLOW, *words.split(), "--skip-serve-logs"]))
-            for count in 1, 4:
-                wait_until(lambda count=count: len(noted_runs(home / "runs")) >= count, 240, "tasks")
+            for held in map(str, HELD):
+                wait_until(lambda held=held: held in noted_runs(home / "runs"), 240, f"task {held}")
                 kill_leader(cluster)
-                assert len(noted_runs(home / "runs")) < TASKS, "the leader was killed too late"
+                (home / f"release-{held}").touch()
             ended = "SELECT state FROM dag_run WHERE state IN ('success', 'failed')"
             assert wait_until(lambda: query(home, ended), 240, "the DAG", every=1) == [("success",)]
         assert query(home, "SELECT state, try_number FROM task_instance") == [("success", 1)] * TASKS

@@ -7,11 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
 
-from balsadb.testing import LocalCluster, free_ports, is_free
-from kit.waiting import wait_until
+from balsadb.testing import LocalCluster, free_ports
 from kit.workers import Worker
 from operations_page import DOCS, steps
-from programs.guides import blocks, kill_leader
+from programs.guides import blocks, kill_leader, wait_for_port
 
 LAPTOP = [step.command for step in steps((DOCS / "django.md").read_text().partition("## The cluster")[0])]
 
@@ -42,7 +41,7 @@ def main():
             start("runserver", cluster, directory, str(port)),
             ThreadPoolExecutor() as pool,
         ):
-            wait_until(lambda: not is_free("127.0.0.1", port), 60, "the site", every=0.5)
+            wait_for_port(port)
             buy()
             for _ in range(3):
                 killed = pool.submit(kill_leader, cluster)

@@ -6,8 +6,12 @@ import subprocess
 import sys
 
 import pytest
+import redis
 
+from balsadb.cli.shard.split import Split
+from balsadb.client.tools.contact import Contact
 from balsadb.redis import Redis
+from balsadb.testing import LocalCluster
 from installed import require_package
 from kit.workers import Worker
 
@@ -70,6 +74,19 @@ app.backend.store_result("id", 7, "SUCCESS")
 print(type(app.backend).__module__, app.AsyncResult("id").get(timeout=60))
 """
     assert run(settings, program) == "balsadb.redis.celery 7"
+
+
+def test_tasks_and_results_reach_a_database_in_a_shard(settings):
+    with LocalCluster(nodes=1) as home:
+        shard = home.start_shard("jobs", nodes=1)
+        Split(Contact(home.servers[0]), "jobs", [1], 1, 60).run(dry_run=False, force=False)
+        url = f"redis://{home.servers[0]}/1"
+        settings |= {"broker_url": url, "result_backend": f"balsadb+{url}"}
+        run(
+            settings, "app.send_task('job', ignore_result=True); app.backend.store_result('id', 7, 'SUCCESS')"
+        )
+        with redis.Redis.from_url(f"redis://{shard.servers[0]}/1") as client:
+            assert client.exists("celery", "celery-task-meta-id") == 2
 
 
 def test_a_group_that_loads_the_transport_says_that_it_is_sent_in_part(settings, url):
