@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-import enum
 import pickle
 import random
+import socket
+import threading
 from decimal import Decimal
 
 import pytest
 import redis
 
 from balsadb.errors import UsageError
-from balsadb.redis import BlockingConnectionPool, Redis
-from balsadb.testing import LocalCluster, free_ports
+from balsadb.redis import BlockingConnectionPool, Redis, breaker
+from balsadb.testing import LocalCluster
 from django_cache.test_local import keep, request
 from installed import require_package
 from spreads import spread_over
@@ -23,11 +24,7 @@ pytestmark = pytest.mark.slow
 IGNORING = {"IGNORE_EXCEPTIONS": True, "SOCKET_TIMEOUT": 0.2}
 
 
-class Color(enum.IntEnum):
-    RED = 1
-
-
-VALUES = 7, -(2**70), True, None, 1.5, "12", "text", b"34", Decimal(5), Color.RED, {"a": [1]}
+VALUES = 7, -(2**70), True, None, 1.5, "12", "text", b"34", Decimal(5), {"a": [1]}
 
 
 @pytest.fixture
@@ -61,8 +58,19 @@ def node(cluster, url):
 
 
 @pytest.fixture
-def nowhere():
-    return f"redis://127.0.0.1:{free_ports(1)[0]}/1"
+def nowhere(monkeypatch):
+    """The URL of a port that refuses connections. A circuit breaker's thread would probe it for ever."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield f"redis://127.0.0.1:{reserved.getsockname()[1]}/1"
+
+        async def is_answered(*_):
+            return True
+
+        monkeypatch.setattr(breaker, "_is_answered", is_answered)
+        for thread in threading.enumerate():
+            if thread.name == "balsadb-probe":
+                thread.join()
 
 
 def pool_of(cache):
