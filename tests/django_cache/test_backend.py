@@ -109,6 +109,17 @@ def test_a_dropped_backend_closes_its_connections_unless_django_makes_it_again(
 
 
 @pytest.mark.slow
+def test_a_dropped_backend_leaves_no_open_socket_to_the_garbage_collector(make_cache, url):
+    cache = make_cache(url)
+    cache.set("key", 1)
+    (connection,) = cache._cache.get_client().connection_pool._available_connections
+    assert connection._is_open
+    del cache
+    gc.collect()
+    assert not connection._is_open
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("pool", ["redis.ConnectionPool", "redis.BlockingConnectionPool"])
 def test_an_override_closes_the_connections_of_backends_that_django_never_frees(make_cache, pool):
     from django.core.signals import setting_changed

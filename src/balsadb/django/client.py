@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import weakref
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import batched
@@ -21,6 +22,17 @@ from balsadb.util.values import read_flag, read_size
 UNLIMITED: Final = 2**31
 """The default `max_connections`. That of redis-py would limit how many threads a process can have."""
 SCAN_COUNT: Final = 1000
+
+
+def _disconnect(pool: Any, local: LocalCache | None, pid: int) -> None:
+    if pid != os.getpid():
+        return
+    if isinstance(pool, ConnectionPool):
+        pool.disconnect(inuse_connections=False)
+    else:
+        pool.disconnect()
+    if local is not None:
+        local.disconnect()
 
 
 class CacheClient(RedisCacheClient):
@@ -47,6 +59,8 @@ class CacheClient(RedisCacheClient):
         self._encode = pool.get_encoder().encode
         self._local = LocalCache(pool, self.local_bytes) if self.local_bytes else None
         self._pid = os.getpid()
+        # A pool is in a cycle, so the garbage collector might find a socket first, and warn that it is open.
+        weakref.finalize(self._redis, _disconnect, pool, self._local, self._pid).atexit = False
 
     def get_client(self, key: str | None = None, *, write: bool = False) -> Redis:
         """Return this process's client."""
@@ -56,13 +70,7 @@ class CacheClient(RedisCacheClient):
 
     def disconnect(self) -> None:
         """Close the connections. A later call opens another."""
-        pool = self.get_client().connection_pool
-        if isinstance(pool, ConnectionPool):
-            pool.disconnect(inuse_connections=False)
-        else:
-            pool.disconnect()
-        if self._local is not None:
-            self._local.disconnect()
+        _disconnect(self.get_client().connection_pool, self._local, self._pid)
 
     # ------------------------------------------------------------------ reads
 
