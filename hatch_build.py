@@ -59,6 +59,7 @@ HOT = (
     "lua/runtime/text_builder.py",
     "lua/stdlib/json_*.py",
     "lua/stdlib/shortcuts.py",
+    "protocol/*.py",
     "proxy/client.py",
     "proxy/clients.py",
     "proxy/policy.py",
@@ -128,10 +129,11 @@ COLD = {
     "kv/commands": "acl changes cluster config connection copy data_types databases define describe dump "
     "functions json_edits json_keys json_reads json_writes lcs memory raft search sentinel server slots "
     "stream_info subcommands transactions value_copies wait",
-    "kv/protocol": "errors event_classes setting_types",
+    "kv/protocol": "event_classes setting_types",
     "kv/state": "libraries search_cache",
     "kv/store": "memory_backend",
     "kv/types": "tree_checks",
+    "protocol": "errors",
     "raft": "handover invariants membership",
     "replica": "messages",
 }

@@ -20,8 +20,8 @@ from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.hash_slots import SLOTS, key_slot
+from balsadb.protocol.reply import ErrorReply, Reply
 
 ENTRY_COMMANDS = 64
 RUN_ENTRIES = 40

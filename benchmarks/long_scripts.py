@@ -18,8 +18,8 @@ from pathlib import Path
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.lua.runtime.limits import SCRIPT_STEPS
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.server.runtime.memory import tune_garbage_collector
 from harness import cpu_seconds, resp_call, run_main
 from report import print_rows

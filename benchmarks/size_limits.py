@@ -20,7 +20,11 @@ from pathlib import Path
 from typing import Any
 
 from balsadb.errors import BalsaError
-from balsadb.kv.protocol.limits import (
+from balsadb.kv.search.aggregation.values import MEMORY_BYTES_MAX
+from balsadb.kv.search.catalog import OVERLAPPING_MAX
+from balsadb.kv.search.rows import TERMS_MAX, UNICODE_WORDS_MAX
+from balsadb.kv.state.scan_cursors import CURSORS_MAX
+from balsadb.protocol.limits import (
     CONSUMER_BYTES_MAX,
     CURRENT,
     KEY_BYTES_MAX,
@@ -29,10 +33,6 @@ from balsadb.kv.protocol.limits import (
     SESSIONS_MAX,
     USERS_MAX,
 )
-from balsadb.kv.search.aggregation.values import MEMORY_BYTES_MAX
-from balsadb.kv.search.catalog import OVERLAPPING_MAX
-from balsadb.kv.search.rows import TERMS_MAX, UNICODE_WORDS_MAX
-from balsadb.kv.state.scan_cursors import CURSORS_MAX
 from balsadb.resp.parser import ARGUMENTS_MAX
 from balsadb.server.clients.dispatch.transaction import QUEUED_COMMANDS_MAX, WATCHED_KEYS_MAX
 from balsadb.server.clients.services.subscriptions import CHANNELS_MAX

@@ -25,7 +25,7 @@ from itertools import count, islice
 from balsadb import BlockingClerk
 from balsadb.cli.shard.spread import Spread
 from balsadb.client.tools.contact import Contact
-from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
+from balsadb.protocol.hash_slots import SLOTS, key_slot
 from balsadb.testing import LocalCluster
 from harness import BenchError, cpu_seconds, pack_command, raft_fact, run_main, say, split_address
 from restarted import RestartedCluster, restart

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import CURRENT, LEGACY
 from balsadb.kv.rdb.payload import seal, write_length
+from balsadb.protocol.limits import CURRENT, LEGACY
 from kv.conftest import Fed
 
 TESTS = Path(__file__).parent

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from balsadb.client.protocol.error_classes import ErrorClass, judge
-from balsadb.kv.protocol.errors import SEQUENCE_REUSED
+from balsadb.protocol.errors import SEQUENCE_REUSED
 from client.core.test_session import SessionPlay
 from error_texts import HOLE, documented_errors, sent_errors, texts_of
 

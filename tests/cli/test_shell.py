@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.cli.shell.answers import plain, quoted, shown
 from balsadb.cli.shell.guidance import candidates, describe, overview
-from balsadb.kv.protocol.reply import ErrorReply, NullArray, Status
+from balsadb.protocol.reply import ErrorReply, NullArray, Status
 from balsadb.resp.inline import split_arguments
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from balsadb.kv.protocol.limits import SESSION_WINDOW
+from balsadb.protocol.limits import SESSION_WINDOW
 
 _OF_A_NODE = re.compile(
     rb"^-(?=CLUSTERDOWN|TRYAGAIN|LOADING|UNKNOWN|SESSIONEXPIRED|DONE|NOAUTH|WRONGPASS|ERR (the )?sequence)",

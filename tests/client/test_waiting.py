@@ -11,7 +11,7 @@ import pytest
 
 from balsadb import BlockingClerk, Clerk, ClerkOptions
 from balsadb.errors import ClientError
-from balsadb.kv.protocol.limits import SESSION_WINDOW
+from balsadb.protocol.limits import SESSION_WINDOW
 from balsadb.testing import LocalCluster
 from kit.waiting import wait_until
 

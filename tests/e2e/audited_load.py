@@ -18,7 +18,7 @@ from pathlib import Path
 
 from balsadb import Clerk
 from balsadb.errors import ClientError
-from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
+from balsadb.protocol.hash_slots import SLOTS, key_slot
 
 PAUSE_SECONDS = 0.2
 TAGS = 8

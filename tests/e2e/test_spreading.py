@@ -22,7 +22,7 @@ import balsadb.redis
 import balsadb.redis.asyncio
 from balsadb import BlockingClerk, Clerk, ClerkOptions
 from balsadb.errors import CommandError, OutcomeUnknown
-from balsadb.kv.protocol.hash_slots import key_slot
+from balsadb.protocol.hash_slots import key_slot
 from balsadb.redis.sockets import Driver
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from balsadb.kv.documents.text import Codec
-from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.rdb.cbor import to_json
 from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.errors import CommandFailed
 from fuzz.kit import Target
 from kv.cbor_documents import CBOR, head, tagged
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hiredis
 
-from balsadb.kv.protocol.reply import OK, Reply
+from balsadb.protocol.reply import OK, Reply
 from balsadb.replica.requests.request import Request
 from balsadb.resp.decode import encode_command
 from balsadb.resp.parser import CommandParser

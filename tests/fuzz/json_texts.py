@@ -7,10 +7,10 @@ from unittest import mock
 from balsadb.kv.documents import text
 from balsadb.kv.documents.document import Document
 from balsadb.kv.documents.paths import parse_path
-from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.errors import CommandFailed
 from fuzz.kit import Target
 
 DOCUMENT = b'{"a":[1,2.5,{"b":"x\\",]","a":[[],{}]}],"b":{"c":null,"\\\\":true},"a b":-1e16}'

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, NullArray, Reply, Status
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, NullArray, Reply, Status
 from balsadb.resp.decode import DEPTH_MAX, ReplyParser
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.frames import ReplyFramer, decode_frame

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from functools import cache
 
-from balsadb.kv.protocol.errors import READ_FAILED
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.errors import READ_FAILED
+from balsadb.protocol.reply import ErrorReply
 from fuzz.kit import Target
 from kv.conftest import Fed
 

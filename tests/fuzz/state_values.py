@@ -6,7 +6,6 @@ import msgspec
 
 from balsadb.errors import LocalFault
 from balsadb.kv.apply.acl import Users
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, NullArray
 from balsadb.kv.state.session_record import NOT_KEPT, CommandRecord
 from balsadb.kv.state.sessions import Session, decode_session
 from balsadb.kv.store.metadata import (
@@ -16,6 +15,7 @@ from balsadb.kv.store.metadata import (
     encode_metadata,
 )
 from balsadb.kv.store.records import decode_record, encode_record
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, NullArray
 from fuzz.kit import Target
 
 

@@ -6,9 +6,9 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import ErrorReply, Status
 from balsadb.kv.rdb.loading import VALKEY_HASH
 from balsadb.kv.rdb.payload import VALKEY_VERSION, VERSION_MAX, seal, unseal
+from balsadb.protocol.reply import ErrorReply, Status
 from fuzz.kit import Target
 from kv.dumped import LATER, PAYLOADS, STREAM
 

@@ -12,7 +12,10 @@ from balsadb.kv.apply.machine import SEQUENCE_GAP, Outcome, StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL, raise_level
 from balsadb.kv.protocol.batch_types import Caller
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import (
+from balsadb.kv.store.checkpoint import Checkpoint
+from balsadb.kv.store.metadata import StateMetadata
+from balsadb.kv.types.btree import Tree
+from balsadb.protocol.reply import (
     ByProtocol,
     ErrorReply,
     MapReply,
@@ -22,9 +25,6 @@ from balsadb.kv.protocol.reply import (
     Status,
     Verbatim,
 )
-from balsadb.kv.store.checkpoint import Checkpoint
-from balsadb.kv.store.metadata import StateMetadata
-from balsadb.kv.types.btree import Tree
 from cycles import no_cycles
 from kv.old_batches import encode_batch
 

@@ -15,7 +15,7 @@ from zlib import crc32
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.resp.encode import encode_reply
 
 SIZES = {b"": 5, b"+": 300, b"++": 9_000}

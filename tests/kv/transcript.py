@@ -15,7 +15,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from balsadb.kv.protocol.reply import Blocked
+from balsadb.protocol.reply import Blocked
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
 from kv.commands.test_against_redis import Upgraded

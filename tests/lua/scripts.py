@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from balsadb.kv.protocol.reply import (
+from balsadb.lua import Forms, Host, LuaSyntaxError, Script, ScriptError
+from balsadb.lua.runtime.limits import STEPS_MAX
+from balsadb.protocol.reply import (
     ErrorReply,
     MapReply,
     NullArray,
@@ -15,8 +17,6 @@ from balsadb.kv.protocol.reply import (
     Status,
     Verbatim,
 )
-from balsadb.lua import Forms, Host, LuaSyntaxError, Script, ScriptError
-from balsadb.lua.runtime.limits import STEPS_MAX
 from balsadb.resp.encode import encode_reply
 
 FORMS = Forms(Status, ErrorReply, NullArray, MapReply, SetReply, Pairs, Verbatim)

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import pytest
 
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from lua.scripts import run
 
 OVERFLOW = b"stack overflow (more than 2000 calls inside one another)"

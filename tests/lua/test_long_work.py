@@ -8,11 +8,11 @@ import sys
 
 import pytest
 
-from balsadb.kv.protocol.reply import MapReply, SetReply
 from balsadb.lua import Library, LuaSyntaxError, Script, ScriptError
 from balsadb.lua.runtime.limits import SCRIPT_STEPS
 from balsadb.lua.runtime.run import Run
 from balsadb.lua.runtime.sorting import merge_sort
+from balsadb.protocol.reply import MapReply, SetReply
 from cycles import no_cycles
 from lua.programs import program
 from lua.scripts import Commands, Legacy, run

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import (
+from balsadb.lua import Script
+from balsadb.protocol.reply import (
     ErrorReply,
     MapReply,
     NullArray,
@@ -14,7 +15,6 @@ from balsadb.kv.protocol.reply import (
     Status,
     Verbatim,
 )
-from balsadb.lua import Script
 from lua.scripts import Commands, run
 
 SHOW = b"""

@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from balsadb import BlockingClerk, ClerkOptions, CommandError
-from balsadb.kv.protocol.errors import SESSION_EXPIRED
+from balsadb.protocol.errors import SESSION_EXPIRED
 from balsadb.testing import LocalCluster
 from certificates import client_tls, server_settings
 from kit.waiting import wait_until

@@ -7,7 +7,7 @@ import pytest
 import redis
 
 from balsadb import BlockingClerk, ClerkOptions, CommandError
-from balsadb.kv.protocol.errors import SESSION_EXPIRED
+from balsadb.protocol.errors import SESSION_EXPIRED
 from balsadb.redis import Redis
 from balsadb.resp.frames import decode_frame
 from kit.waiting import wait_until

@@ -5,7 +5,7 @@ from math import inf
 
 import pytest
 
-from balsadb.kv.protocol.errors import DISKS_FULL, OUT_OF_MEMORY
+from balsadb.protocol.errors import DISKS_FULL, OUT_OF_MEMORY
 from balsadb.resp.decode import encode_command
 from proxy.model_proxy import TIMEOUT, ModelProxy
 

@@ -6,8 +6,8 @@ from random import Random
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.store.memory_backend import MemoryBackend
+from balsadb.protocol.reply import Publication
 from balsadb.raft.messages import Append, Heartbeat, Propose
 from balsadb.raft.node import Node, Options, Recovered, Role
 from balsadb.raft.ready import WriteBatch

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import Limits
+from balsadb.protocol.limits import Limits
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.scaling import collected
 from replica.rig import Rig

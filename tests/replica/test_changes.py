@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import OK, ErrorReply
+from balsadb.protocol.reply import OK, ErrorReply
 from balsadb.raft.configuration import encode_configuration, fingerprint
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.membership import ChangeStatus, final, joint, planned

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.metadata import decode_metadata
+from balsadb.protocol.limits import EXPIRED_PER_ENTRY_MAX
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.types import EntryKind
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from kv.commands.test_expiry import ExpiryIndex

@@ -1,6 +1,6 @@
 """The arithmetic of a read runs in a worker thread, beside entries and other reads (rule R8)."""
 
-from balsadb.kv.protocol.limits import Limits
+from balsadb.protocol.limits import Limits
 from balsadb.replica.requests.request import ConnectionOrder
 from replica.sizes_rig import SizesRig
 

@@ -3,12 +3,12 @@
 import pytest
 
 from balsadb.kv.apply.acl import DEFAULT
-from balsadb.kv.protocol.batch import RUN_AS
-from balsadb.kv.protocol.errors import OUT_OF_MEMORY
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.metadata import decode_metadata
+from balsadb.protocol.errors import OUT_OF_MEMORY
+from balsadb.protocol.reply import OK, ErrorReply
+from balsadb.protocol.wrappers import RUN_AS
 from balsadb.replica.applying.checkpoints import QUIET_TICKS
 from balsadb.replica.messages import KeyUses
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind

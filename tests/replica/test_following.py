@@ -6,8 +6,8 @@ import pytest
 
 from balsadb.kv.commands.changes import NOT_KEPT
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state import change_feed
+from balsadb.protocol.reply import ErrorReply
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig
 

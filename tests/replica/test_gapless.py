@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.errors import SESSIONS_TOO_LARGE
-from balsadb.kv.protocol.reply import OK, ErrorReply
+from balsadb.protocol.errors import SESSIONS_TOO_LARGE
+from balsadb.protocol.reply import OK, ErrorReply
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind
 from balsadb.replica.requests.refusals import BEHIND_OPEN, BEHIND_REFUSAL, BUSY, NO_LEADER, UNKNOWN

@@ -12,9 +12,9 @@ from contextlib import contextmanager
 import pytest
 
 from balsadb.kv.apply import execution
-from balsadb.kv.protocol.errors import TOO_MUCH, reply_too_long
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
+from balsadb.protocol.errors import TOO_MUCH, reply_too_long
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.replica.reads import runner
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica.rig import Rig

@@ -8,10 +8,10 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.runners import LOGGED
 from balsadb.kv.protocol.batch import SEQUENCE_GAP, encode_batch
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import OK
 from balsadb.kv.state.parts import ABANDON, PART, WHOLE, split
 from balsadb.kv.store.metadata import decode_metadata
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import OK
 from balsadb.replica.requests.refusals import BUSY, NOT_APPLIED
 from balsadb.replica.requests.request import ConnectionOrder
 from balsadb.replica.writes.own_entries import ABANDONED_TICKS

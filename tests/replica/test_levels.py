@@ -11,7 +11,7 @@ from balsadb.kv.commands import table
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import decode_batch, encode_batch
 from balsadb.kv.protocol.features import NEWEST, OLDEST_SERVED, features_at, first_release
-from balsadb.kv.protocol.reply import OK
+from balsadb.protocol.reply import OK
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import AppendResponse, VoteRequest, VoteResponse
 from balsadb.raft.node import Role

@@ -7,9 +7,9 @@ from itertools import count
 import pytest
 
 from balsadb.kv.commands.raft import DIGEST_ABORTED
-from balsadb.kv.protocol.errors import TOO_MUCH, ViewClosed
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import OK, Streamed
+from balsadb.protocol.errors import TOO_MUCH, ViewClosed
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import OK, Streamed
 from balsadb.replica.reads import parked_read, runner
 from balsadb.replica.reads.read_costs import LONG_SECONDS
 from balsadb.replica.reads.scheduler import HALF_CLOSED_ALONE_MS, HALF_CLOSED_MS, STARTED_MAX

@@ -9,10 +9,10 @@ import pytest
 
 from balsadb.kv.apply import active_expiry, cold_keys, machine
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.state.steps import EXPIRY_WORK
 from balsadb.kv.store import expiry_index
 from balsadb.kv.store.memory_backend import MemoryBackend
+from balsadb.protocol.limits import Limits
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind
 from balsadb.replica.applying import prefetch

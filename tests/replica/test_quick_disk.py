@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply import cold_keys
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.reply import Reply
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.runtime import disk_pace
 from balsadb.server.runtime.disk_pace import DiskPace

@@ -7,8 +7,8 @@ import pytest
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.errors import DISKS_FULL
 from balsadb.kv.protocol.features import NEWEST
+from balsadb.protocol.errors import DISKS_FULL
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import Entry, EntryKind
 from balsadb.replica.messages import ApplyReport

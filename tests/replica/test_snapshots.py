@@ -8,9 +8,9 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import decode_batch, encode_batch
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import (
     AppendResponse,

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import OK
+from balsadb.protocol.reply import OK
 from balsadb.raft.configuration import change_fault, decode_configuration, encode_configuration
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.membership import Denial, planned, with_standbys

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import OK
+from balsadb.protocol.reply import OK
 from balsadb.raft.messages import AppendResponse, Heartbeat, TimeoutNow, VoteResponse
 from balsadb.replica.cluster.changes import SYNTAX
 from balsadb.replica.cluster.transfers import NOT_BEGUN

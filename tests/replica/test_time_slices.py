@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import OK
+from balsadb.protocol.reply import OK
 from balsadb.replica.requests.deadlines import STALL_MS_MAX
 from balsadb.replica.requests.refusals import NOT_APPLIED, UNKNOWN
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind

@@ -1,6 +1,6 @@
 """What a request tells CLIENT TRACKING about the reads between its writes."""
 
-from balsadb.kv.protocol.limits import Limits
+from balsadb.protocol.limits import Limits
 from replica.sizes_rig import SizesRig
 
 

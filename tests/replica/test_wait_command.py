@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.messages import Heartbeat
 from balsadb.raft.types import EntryKind

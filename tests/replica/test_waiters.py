@@ -8,9 +8,9 @@ from balsadb.kv.apply.blocking import awaited_by
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, WRONG_TYPE
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import Blocked, ErrorReply, NullArray
+from balsadb.protocol.errors import SYNTAX_ERROR, WRONG_TYPE
+from balsadb.protocol.reply import Blocked, ErrorReply, NullArray
 from balsadb.replica.blocking.waiters import SPARE_TIMES, Waiters
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from kv.conftest import Fed

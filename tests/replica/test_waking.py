@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from balsadb.kv.protocol.reply import ErrorReply, NullArray
+from balsadb.protocol.reply import ErrorReply, NullArray
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from replica import test_waiters
 from replica.rig import Rig

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Status
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply, Status
 from balsadb.resp import decode
 from balsadb.resp.decode import ReplyParser, encode_command
 from balsadb.resp.encode import encode_reply

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, MapReply, NullArray, Reply, Status
+from balsadb.protocol.reply import OK, QUEUED, ErrorReply, MapReply, NullArray, Reply, Status
 from balsadb.resp.encode import encode_reply
 
 FORMS: list[tuple[Reply, bytes, bytes]] = [

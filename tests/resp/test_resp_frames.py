@@ -5,7 +5,7 @@ import random
 import pytest
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.resp import frames
 from balsadb.resp.decode import ReplyParser
 from balsadb.resp.encode import encode_reply

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import KeyedReply, MapReply, MultiReply, Pairs, Push, SetReply, Streamed
+from balsadb.protocol.reply import KeyedReply, MapReply, MultiReply, Pairs, Push, SetReply, Streamed
 from balsadb.resp.encode import PIECE_BYTES, encode_pieces, encode_reply, encode_short
 
 MANY = [b"%d" % number for number in range(30_000)]

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from types import SimpleNamespace
 
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.kv.state.ownership import UNSPLIT
+from balsadb.protocol.reply import Reply
 from balsadb.raft.types import Configuration
 from balsadb.replica.requests.request import Request
 from balsadb.replica.share import Share

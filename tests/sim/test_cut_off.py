@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import OK
+from balsadb.protocol.reply import OK
 from balsadb.replica.requests.refusals import CUT_OFF, CUT_OFF_OPEN
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from sim.lab.cluster import LabCluster

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.types import NodeId
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.server import START_MS

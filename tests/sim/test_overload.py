@@ -9,7 +9,7 @@ from collections import Counter
 import pytest
 
 from balsadb.kv.protocol.batch import FORMAT_VERSION, decode_batch
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.messages import Message
 from balsadb.raft.types import Index, NodeId, Term
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind

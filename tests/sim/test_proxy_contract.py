@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.workloads.proxy.contract import REFUSED, Contract, Transcript
 

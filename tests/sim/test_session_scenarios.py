@@ -6,8 +6,8 @@ from collections import defaultdict
 
 import pytest
 
-from balsadb.kv.protocol.errors import SESSION_EXPIRED
-from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
+from balsadb.protocol.errors import SESSION_EXPIRED
+from balsadb.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from sim.lab.cluster import LabCluster
 

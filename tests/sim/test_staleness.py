@@ -6,7 +6,7 @@ import bisect
 
 import pytest
 
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.requests.refusals import TOO_OLD
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind

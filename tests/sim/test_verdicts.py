@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.expiring_keys import ExpiringKeys
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.messages import Append
 from balsadb.replica.applying.phase import Phase
 from balsadb.replica.recovery.appliers import VERDICTS_MAX

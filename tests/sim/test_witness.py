@@ -10,7 +10,7 @@ import pytest
 
 from balsadb.kv.apply.machine import Outcome, StateMachine
 from balsadb.kv.protocol.batch import ONCE_EXEC, encode_batch
-from balsadb.kv.protocol.reply import OK
+from balsadb.protocol.reply import OK
 from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.sim.checkers.witness import AppliedOrder, explains
 from balsadb.sim.history import Action

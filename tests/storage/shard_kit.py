@@ -10,13 +10,13 @@ from msgspec.structs import replace
 from state_kit import CLUSTER
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.shard_map import INDEX_GAP
 from balsadb.kv.state.ownership import Ownership
 from balsadb.kv.store.metadata import encode_metadata
+from balsadb.protocol.reply import ErrorReply
+from balsadb.protocol.wrappers import RUN_AS
 from balsadb.raft.configuration import decode_configuration, encode_configuration
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind, Member

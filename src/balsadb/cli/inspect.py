@@ -17,11 +17,11 @@ from balsadb.cli.quoting import printable_key
 from balsadb.cli.shard.listing import spell, spell_slots
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.batch import RUN_AS
-from balsadb.kv.protocol.reply import ErrorReply, MapReply, Pairs, Reply, SetReply, Status
 from balsadb.kv.protocol.shard_map import Shard, ShardMap
 from balsadb.kv.store.databases import keys_among
 from balsadb.kv.store.metadata import StateMetadata
+from balsadb.protocol.reply import ErrorReply, MapReply, Pairs, Reply, SetReply, Status
+from balsadb.protocol.wrappers import RUN_AS
 from balsadb.raft.types import Configuration, Index, Term
 from balsadb.storage.directory.meta import Meta
 from balsadb.storage.repair.entry_summary import name_position

@@ -10,13 +10,13 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from balsadb.errors import CommandError
-from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, JsonText, Scores
 from balsadb.kv.store.pages import JSON, LIST, TYPE_NAMES
 from balsadb.kv.types.streams import show_id
 from balsadb.migration import stream_groups
 from balsadb.migration.batches import Command, batches, size_of
 from balsadb.migration.stream_groups import Ask
+from balsadb.protocol.limits import VALUE_BYTES_MAX
 
 SLICE: Final = 1_000
 """Maximum number of items in a slice."""

@@ -10,13 +10,13 @@ from balsadb.client.blocking import BlockingClerk
 from balsadb.client.tools.ask import parse_info
 from balsadb.client.tools.contact import Contact, MissingFlags, make_clerk
 from balsadb.errors import AuthenticationError, BalsaError, ClientError, CommandError, UsageError
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.protocol.shard_map import Shard, ShardMap
 from balsadb.kv.rdb.loading import load_whole
 from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.migration import slices
 from balsadb.migration.batches import Command, batches, size_of
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.limits import KEY_BYTES_MAX
 
 BATCH_BYTES: Final = 4 * 1024 * 1024
 """Maximum size of a pipeline, unless it has a single command. A larger value is written in slices."""

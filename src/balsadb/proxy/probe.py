@@ -10,8 +10,8 @@ from typing import Final
 from balsadb.client.core.call import Address, Call
 from balsadb.client.protocol.encoding import Kind, command, encode
 from balsadb.errors import AuthenticationError, CommandError, NoServer
-from balsadb.kv.protocol.command_slots import first_cursor
 from balsadb.kv.store.databases import DATABASES
+from balsadb.protocol.command_slots import first_cursor
 from balsadb.proxy.upstreams import Upstreams
 from balsadb.util.address import format_addresses
 

@@ -21,7 +21,7 @@ from balsadb.client.failover.state import ANONYMOUS, Identity
 from balsadb.client.protocol.encoding import NOTHING, Command, Kind
 from balsadb.client.protocol.handshake import Handshake
 from balsadb.errors import CommandError, NotApplied
-from balsadb.kv.protocol.limits import SESSION_TTL_MS_MAX
+from balsadb.protocol.limits import SESSION_TTL_MS_MAX
 
 IDLE_SECONDS: Final = 30.0
 """A shared connection that was not used for this long is closed."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.store.checkpoint import Checkpoint
+from balsadb.protocol.reply import Publication
 from balsadb.raft.ready import Fetch, WriteBatch
 from balsadb.raft.types import Index, NodeId
 from balsadb.replica.applying.prefetch import Prefetch

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Status
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply, Status
 from balsadb.resp.header import (
     COUNTS,
     CRLF_BYTES,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from balsadb.kv.protocol.reply import (
+from balsadb.protocol.reply import (
     OK,
     ByProtocol,
     ErrorReply,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.resp.decode import (
     BULK_BYTES_MAX,
     REPLY_BYTES_MAX,

@@ -27,7 +27,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
+from balsadb.protocol.limits import VALUE_BYTES_MAX
 from balsadb.resp.header import CRLF_BYTES, parse_number
 from balsadb.resp.inline import split_arguments
 from balsadb.util.pieces import Pieces

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from typing import Final, Protocol
 
 from balsadb.errors import BalsaError, UsageError
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.shard_map import ShardMap, encode_map
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.replica.replica import Replica
 from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.reports import (

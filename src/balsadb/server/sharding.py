@@ -10,9 +10,9 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from balsadb.errors import BalsaError, LocalFault, StorageError
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.ownership import Crossings, Ownership, SlotTraffic
 from balsadb.kv.store.metadata import StateMetadata
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.replica.applying.touched import Touched
 from balsadb.server.clients.commands.listening import may_listen, shard_of_channels
 from balsadb.server.clients.net.registry import ClientRegistry

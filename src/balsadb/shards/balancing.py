@@ -10,8 +10,8 @@ from collections import Counter
 from functools import partial
 from typing import Final, NamedTuple
 
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.shard_map import ShardMap
+from balsadb.protocol.reply import Reply
 from balsadb.shards.placement import Placement, Planner
 from balsadb.shards.reports import ASK_FOR_REPORT, Standing, read_report
 from balsadb.shards.surroundings import Surroundings

@@ -10,11 +10,11 @@ import re
 from typing import Final
 
 from balsadb.kv.commands.functions import dumped_sources
-from balsadb.kv.protocol.command_slots import upper_name
-from balsadb.kv.protocol.limits import LIBRARIES_MAX
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
-from balsadb.kv.protocol.wrappers import unwrap_once
 from balsadb.lua.functions import split_library
+from balsadb.protocol.command_slots import upper_name
+from balsadb.protocol.limits import LIBRARIES_MAX
+from balsadb.protocol.reply import OK, ErrorReply, Reply
+from balsadb.protocol.wrappers import unwrap_once
 from balsadb.replica.replica import Replica
 
 COPY_MS_MAX: Final = 30_000

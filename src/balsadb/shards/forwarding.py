@@ -7,10 +7,10 @@ from functools import partial
 from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.shard_map import ShardMap
-from balsadb.kv.protocol.wrappers import unwrap_once
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.wrappers import unwrap_once
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import Request
 from balsadb.shards.surroundings import Surroundings

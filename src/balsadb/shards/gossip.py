@@ -13,8 +13,8 @@ import msgspec
 
 from balsadb.kv.apply.splitting import encode_catalog
 from balsadb.kv.protocol.features import features_at
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.shard_map import HOME_KEY, Shard, ShardMap, decode_map, encode_map
+from balsadb.protocol.reply import Reply
 from balsadb.replica.replica import Replica
 from balsadb.shards.reports import ASK_FOR_REPORT, read_report
 from balsadb.shards.surroundings import Proposer, Surroundings

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.shard_map import ShardMap, decode_map
 from balsadb.kv.store.metadata import StateMetadata
+from balsadb.protocol.reply import Reply
 from balsadb.replica.replica import Replica
 from balsadb.shards.birth import make_child
 from balsadb.shards.reports import ASK_FOR_REPORT, read_report

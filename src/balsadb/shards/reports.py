@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.shard_map import ShardMap
+from balsadb.protocol.reply import Reply
 
 ASK_FOR_REPORT = b"RAFT", b"SHARDS"
 ASK_FOR_TRAFFIC = b"RAFT", b"TRAFFIC"

@@ -8,8 +8,8 @@ from typing import Protocol
 import msgspec
 
 from balsadb.kv.apply.splitting import SHARD
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.store.metadata import StateMetadata
+from balsadb.protocol.reply import Reply
 from balsadb.raft.ancestry import ancestors_of
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import Request

@@ -6,8 +6,8 @@ import random
 
 from msgspec import structs
 
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import ByProtocol, MapReply, Pairs, Reply, SetReply, Streamed
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import ByProtocol, MapReply, Pairs, Reply, SetReply, Streamed
 from balsadb.replica.limits import ReplicaOptions
 
 

@@ -16,9 +16,9 @@ from typing import Protocol, cast
 from msgspec import structs
 
 from balsadb.errors import DataError, EntriesLost, LocalFault
-from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.state.cluster_settings import READ_LEASES
 from balsadb.kv.store.metadata import StateMetadata
+from balsadb.protocol.reply import Publication
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import decode_entry
 from balsadb.raft.invariants import Observation, check_step

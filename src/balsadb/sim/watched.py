@@ -9,14 +9,14 @@ from balsadb.kv.apply.read_view import ReadView
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch_types import Batch
 from balsadb.kv.protocol.features import OLDEST_SERVED
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import Publication, Reply
 from balsadb.kv.state.faults import ALL_COMMANDS
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.store.checkpoint import Backend
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import StateMetadata
 from balsadb.kv.store.records import Record
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import Publication, Reply
 from balsadb.raft.types import NodeId
 from balsadb.sim.bugs import Bugs, PlantedError
 from balsadb.sim.checkers.verdicts import EqualVerdicts

@@ -10,8 +10,8 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
-from balsadb.kv.protocol.limits import CURRENT
-from balsadb.kv.protocol.reply import Publication
+from balsadb.protocol.limits import CURRENT
+from balsadb.protocol.reply import Publication
 from balsadb.raft.core import Core
 from balsadb.raft.node import Role
 from balsadb.raft.types import NO_NODE, Configuration, Index, Member, NodeId, Term

@@ -11,7 +11,7 @@ from balsadb.client.failover.pushes import as_push
 from balsadb.client.protocol.error_classes import ErrorClass
 from balsadb.client.protocol.handshake import ASK_FOR_HEARTBEATS, ASK_FOR_TAG, Handshake
 from balsadb.errors import CommandError, InvariantError, OutcomeUnknown
-from balsadb.kv.protocol.errors import CROSS_SLOT
+from balsadb.protocol.errors import CROSS_SLOT
 from balsadb.replica.requests.refusals import CUT_OFF, CUT_OFF_OPEN, HOME_REPLACED, NO_LEADER, removed_refusal
 from client.core.test_core import READ, SERVERS, TAGGED, WRITE, Highest, Play
 

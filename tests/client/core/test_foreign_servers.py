@@ -11,7 +11,7 @@ from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
 from balsadb.client.protocol import operations
 from balsadb.errors import NoServer, NotApplied
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.replica.requests.refusals import NOT_APPLIED, NOT_YET, removed_refusal
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser

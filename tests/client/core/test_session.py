@@ -20,8 +20,8 @@ from balsadb.errors import (
     ReplyLost,
     SessionExpired,
 )
-from balsadb.kv.protocol.errors import SEQUENCE_REUSED
-from balsadb.kv.protocol.limits import SESSION_WINDOW as WINDOW
+from balsadb.protocol.errors import SEQUENCE_REUSED
+from balsadb.protocol.limits import SESSION_WINDOW as WINDOW
 from balsadb.resp.parser import CommandParser
 from client.core.test_core import READ as TEST_READ
 from client.core.test_core import Highest, Play

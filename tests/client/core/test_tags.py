@@ -5,7 +5,7 @@ import pytest
 from balsadb.client.protocol import operations
 from balsadb.client.protocol.stream_ends import ask_for_ends, from_ends
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown, SessionExpired
-from balsadb.kv.protocol.errors import REPLY_NOT_KEPT, SEQUENCE_REUSED, SESSION_EXPIRED
+from balsadb.protocol.errors import REPLY_NOT_KEPT, SEQUENCE_REUSED, SESSION_EXPIRED
 from balsadb.replica.requests import refusals
 from client.core.test_directory import HOME, hello
 from client.core.test_heartbeats import BEAT, BEATING

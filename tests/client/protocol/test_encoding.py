@@ -18,7 +18,7 @@ from balsadb.client.protocol.encoding import (
 )
 from balsadb.errors import CommandError, UsageError
 from balsadb.kv.commands.table import COMMANDS, lookup
-from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Status
+from balsadb.protocol.reply import ErrorReply, MapReply, NullArray, Status
 
 
 def test_texts_bytes_and_whole_numbers_are_encoded():

@@ -8,11 +8,11 @@ import pytest
 import redis as redis_py
 
 from balsadb.errors import DataError, UsageError
-from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.rdb.payload import write_length, write_string
 from balsadb.migration.files import scratch
 from balsadb.migration.live import copying
 from balsadb.migration.selection import Selection
+from balsadb.protocol.limits import LEGACY
 from e2e.migration.made_files import (
     FAR_MS,
     FUNCTION,

@@ -11,12 +11,12 @@ import redis as redis_py
 
 from balsadb import BlockingClerk
 from balsadb.errors import CommandError
-from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.migration import failures, slices
 from balsadb.migration.live import copying
 from balsadb.migration.live.importer import Importer
 from balsadb.migration.progress import show_progress
 from balsadb.migration.target import Target
+from balsadb.protocol.limits import VALUE_BYTES_MAX
 from e2e.migration.contents import contents
 from e2e.migration.migrating import (
     PATIENCE_SECONDS,

@@ -16,10 +16,8 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.pruning import may_be_stale
 from balsadb.kv.apply.read_view import ReadView, may_be_long
 from balsadb.kv.commands.needs import Need
-from balsadb.kv.protocol.batch import RUN_AS, encode_batch
+from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.batch_types import SelectedCaller
-from balsadb.kv.protocol.limits import LEGACY, Limits
-from balsadb.kv.protocol.reply import Blocked, ByProtocol, ErrorReply, Reply
 from balsadb.kv.protocol.reply_size import value_bytes
 from balsadb.kv.search.size import counted_bytes
 from balsadb.kv.state.observations import Observations
@@ -32,6 +30,9 @@ from balsadb.kv.store.pages import SEARCH_INDEX, Collection
 from balsadb.kv.store.records import deadline_of
 from balsadb.kv.store.usage import key_bytes
 from balsadb.lua.runtime.limits import SCRIPT_STEPS
+from balsadb.protocol.limits import LEGACY, Limits
+from balsadb.protocol.reply import Blocked, ByProtocol, ErrorReply, Reply
+from balsadb.protocol.wrappers import RUN_AS
 from balsadb.replica.applying.prefetch import ROUNDS_MAX, Prefetch
 from balsadb.resp.encode import encode_reply
 from balsadb.server.runtime.record_reader import read_rest

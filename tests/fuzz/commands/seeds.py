@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.reply import Reply
 from balsadb.sim.env.hangs import Hang, ending_hangs
 from fuzz.commands.machines import Finding, Machines
 from fuzz.commands.steps import Plan, Step

@@ -11,7 +11,7 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST, UNSHARED
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.sim.commands import CALLABLE, CommandGenerator
 from balsadb.sim.commands.generator import Form
 from balsadb.sim.commands.syntax import draw_words

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import SetReply
+from balsadb.protocol.reply import SetReply
 from fuzz.commands.machines import Machines
 from fuzz.commands.steps import LARGE_BYTES, LARGE_KEYS, Do, Step
 

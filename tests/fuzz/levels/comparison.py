@@ -10,9 +10,9 @@ from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
-from balsadb.kv.protocol.limits import CURRENT, Limits
-from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.lua.runtime.limits import SCRIPT_MEMORY, SCRIPT_STEPS
+from balsadb.protocol.limits import CURRENT, Limits
+from balsadb.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.resp.encode import encode_reply
 from balsadb.sim.commands import CommandGenerator
 from fuzz.commands.machines import LIMITS

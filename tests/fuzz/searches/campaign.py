@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from contextlib import closing
 from functools import partial
 
-from balsadb.kv.protocol.limits import CURRENT
+from balsadb.protocol.limits import CURRENT
 from balsadb.sim.search.checker import describe_counts
 from balsadb.sim.search.thresholds import scale_limits, scaled_constants
 from fuzz.commands import campaign

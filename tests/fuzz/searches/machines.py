@@ -11,9 +11,9 @@ from greenlet import getcurrent, greenlet
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.read_view import ReadIsLong
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.store.metadata import decode_metadata
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.sim.search.model.corpus import State
 from balsadb.sim.search.queries import Question
 from fuzz.commands.machines import Machines, encoded, no_cycles, raise_failed_read, require, write_all

@@ -7,13 +7,13 @@ from dataclasses import replace
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.documents.text import WINDOW_BYTES
 from balsadb.kv.protocol.batch import EXEC
-from balsadb.kv.protocol.limits import CURRENT
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.store.edited_string import EditedString
 from balsadb.kv.store.key_encoding import generation_of, is_key, key_of, page_name
 from balsadb.kv.store.pages import JSON, Branch, Collection
 from balsadb.kv.store.records import VALUE, Record
 from balsadb.kv.types.long_strings import COPIED_BYTES
+from balsadb.protocol.limits import CURRENT
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.resp.encode import encode_reply
 from fuzz.commands.machines import Machines, require
 from fuzz.commands.steps import Do, Step

@@ -10,15 +10,15 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.permissions import Permissions, is_known
 from balsadb.kv.apply.runners import LOGGED, READS
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.batch import RUN_AS, UnknownFormat, decode_batch
+from balsadb.kv.protocol.batch import UnknownFormat, decode_batch
 from balsadb.kv.protocol.batch_types import Caller, CallerBatch
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import USER_PASSWORDS_MAX, USER_PATTERNS_MAX
-from balsadb.kv.protocol.wrappers import EXEC_READ, wrap_transaction
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import (
     decode_metadata,
 )
+from balsadb.protocol.limits import USER_PASSWORDS_MAX, USER_PATTERNS_MAX
+from balsadb.protocol.wrappers import EXEC_READ, RUN_AS, wrap_transaction
 from kv.apply.test_machine_checkpoints import write_all
 from kv.conftest import Fed, at_level, plain, words
 from kv.old_batches import encode_batch

@@ -14,10 +14,10 @@ import pytest
 
 from balsadb.kv.commands.spec import CATEGORIES, MODULE_CATEGORIES
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.batch_types import Caller
 from balsadb.kv.protocol.features import UNSHARED
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
+from balsadb.protocol.reply import OK, ErrorReply, Reply, Status
+from balsadb.protocol.wrappers import RUN_AS
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
 from kv.commands.test_against_redis import DRAWN, SHARED, Draw, Redis, Upgraded, fits, is_read, parse, redis

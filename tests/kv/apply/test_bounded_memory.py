@@ -6,8 +6,8 @@ import tracemalloc
 import pytest
 
 from balsadb.kv.commands.raft import RAISE_LEVEL
-from balsadb.kv.protocol.limits import CURRENT
 from balsadb.kv.state import scattered_changes
+from balsadb.protocol.limits import CURRENT
 from kv.conftest import Fed
 
 LAST_BIT = 8 * CURRENT.value_bytes - 1

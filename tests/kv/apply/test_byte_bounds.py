@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, KEY_BYTES_MAX, LEGACY, Limits
 from balsadb.kv.state import scan_cursors
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.store import cached_store, expiry_index, headers
@@ -14,6 +13,7 @@ from balsadb.kv.store.expiry_index import ExpiryIndex, make_expiry_entry
 from balsadb.kv.store.headers import Headers
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.lua.runtime import patterns
+from balsadb.protocol.limits import EXPIRED_PER_ENTRY_MAX, KEY_BYTES_MAX, LEGACY, Limits
 from kv.conftest import Fed
 from kv.old_batches import LEVELS
 

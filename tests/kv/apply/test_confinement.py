@@ -8,8 +8,8 @@ import pytest
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.runners import LOGGED, READS
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.batch_types import SelectedCaller
+from balsadb.protocol.wrappers import RUN_AS
 from kv.apply.test_acl import SALT, WITHHELD, Ruled
 from kv.conftest import words
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.batch import FORMAT_VERSION, encode_batch
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from kv.conftest import at_level
 
 NAMES = st.sampled_from(

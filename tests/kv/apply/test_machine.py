@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from balsadb.errors import InvariantError
 from balsadb.kv.apply.machine import Origin, StateMachine
 from balsadb.kv.protocol.batch import UnknownFormat, encode_batch
-from balsadb.kv.protocol.limits import DIGESTS_KEPT, LEGACY, Limits
+from balsadb.protocol.limits import DIGESTS_KEPT, LEGACY, Limits
 from kv.conftest import Fed, at_level
 
 BIG = b"v" * LEGACY.value_bytes

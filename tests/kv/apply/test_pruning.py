@@ -9,12 +9,12 @@ import pytest
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.state.steps import VISIT_WORK
 from balsadb.kv.store.expiry_index import make_expiry_entry, split_expiry_entry
 from balsadb.kv.store.key_encoding import generation_of, is_key, pages_of
 from balsadb.kv.store.records import VALUE, deadline_of
 from balsadb.kv.types.hashes import Hash, has_deadlines
+from balsadb.protocol.limits import Limits
 from fuzz.commands.machines import LIMITS, Machines
 from fuzz.commands.steps import START_MS, Do, Step
 from kv.apply.test_expiring_keys import Timed

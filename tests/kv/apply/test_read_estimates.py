@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.replica.reads.read_job import ReadJob
 from heavy_data import LIBRARY, SCRIPT, DataSet, argv, member
 from heavy_reads import HeavyRead, catalogue

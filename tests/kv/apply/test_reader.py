@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.runners import LOGGED, READS
-from balsadb.kv.protocol.errors import READ_FAILED
-from balsadb.kv.protocol.limits import Limits
+from balsadb.protocol.errors import READ_FAILED
+from balsadb.protocol.limits import Limits
 from kv.conftest import Fed, words
 
 GET_IN_SCRIPT = [b"EVAL_RO", b"return redis.call('GET', '7')", b"0"]

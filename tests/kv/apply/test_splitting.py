@@ -5,10 +5,10 @@ from msgspec.structs import replace
 
 from balsadb.kv.apply.splitting import after_split, encode_catalog
 from balsadb.kv.commands.crossing import set_map
-from balsadb.kv.protocol.batch import RUN_AS
 from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.shard_map import Shard, ShardMap, decode_map, encode_map
 from balsadb.kv.store.metadata import decode_metadata, encode_metadata
+from balsadb.protocol.wrappers import RUN_AS
 from kv.conftest import Fed, plain, words
 
 LIBRARY = b"#!lua name=lib\nredis.register_function('f', function() return 7 end)"

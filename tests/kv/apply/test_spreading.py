@@ -5,11 +5,11 @@ import pytest
 from balsadb.client.protocol import command_table
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.protocol.batch_types import SelectedCaller
-from balsadb.kv.protocol.command_slots import MANY_SLOTS, NO_SLOT, first_cursor, slot_of, slot_of_cursor
-from balsadb.kv.protocol.hash_slots import key_slot
-from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.state.scan_cursors import Cursors
 from balsadb.kv.store.key_encoding import key_prefix
+from balsadb.protocol.command_slots import MANY_SLOTS, NO_SLOT, first_cursor, slot_of, slot_of_cursor
+from balsadb.protocol.hash_slots import key_slot
+from balsadb.protocol.limits import Limits
 from kv.apply.test_splitting import Parent
 from kv.conftest import words
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX, Limits
-from balsadb.kv.protocol.wrappers import wrap_transaction
 from balsadb.kv.state.removals import Removals
 from balsadb.kv.store.metadata import decode_metadata, encode_metadata
+from balsadb.protocol.limits import EXPIRED_PER_ENTRY_MAX, Limits
+from balsadb.protocol.wrappers import wrap_transaction
 from kv.conftest import Fed
 
 

@@ -18,8 +18,8 @@ from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.commands.table import COMMANDS, Kind, lookup
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import OK, QUEUED, Reply
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import OK, QUEUED, Reply
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
 

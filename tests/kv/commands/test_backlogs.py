@@ -6,10 +6,10 @@ import pytest
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.errors import OVER_BUDGET
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state import scripts
+from balsadb.protocol.errors import OVER_BUDGET
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import ErrorReply
 
 
 class Machine:

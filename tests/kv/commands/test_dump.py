@@ -7,9 +7,9 @@ import random
 import pytest
 from redis import Redis
 
-from balsadb.kv.protocol.reply import Pairs
 from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.rdb.payload import seal, unseal
+from balsadb.protocol.reply import Pairs
 from balsadb.util.doubles import shortest
 from kv.conftest import Fed
 from kv.dumped import LATER, LATER_FUNCTIONS, PAYLOADS, STREAM, STREAM_OF_5, TEMPLATED, TEMPLATED_FIELDS

@@ -7,7 +7,7 @@ import pytest
 from balsadb.kv.apply import active_expiry
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
+from balsadb.protocol.limits import EXPIRED_PER_ENTRY_MAX
 from kv.conftest import at_level
 
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
-from balsadb.kv.protocol.reply import MapReply, Reply
+from balsadb.protocol.limits import EXPIRED_PER_ENTRY_MAX
+from balsadb.protocol.reply import MapReply, Reply
 from kv.conftest import at_level
 from kv.old_batches import encode_batch
 

@@ -10,13 +10,13 @@ import pytest
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import EXEC
-from balsadb.kv.protocol.limits import LEGACY, SCRIPTS_MAX
 from balsadb.kv.rdb.payload import seal, write_string
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata
 from balsadb.lua import Host
 from balsadb.lua.runtime.values import Table
+from balsadb.protocol.limits import LEGACY, SCRIPTS_MAX
 from kv.apply.test_machine_checkpoints import write_all
 from kv.commands.test_against_redis import Redis
 from kv.conftest import Fed

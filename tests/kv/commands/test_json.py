@@ -5,8 +5,8 @@ import tracemalloc
 
 import pytest
 
-from balsadb.kv.protocol.limits import CURRENT
-from balsadb.kv.protocol.reply import decode_reply, encode_reply
+from balsadb.protocol.limits import CURRENT
+from balsadb.protocol.reply import decode_reply, encode_reply
 from balsadb.resp import encode
 from kv.conftest import Fed, words
 

@@ -8,14 +8,14 @@ from collections.abc import Callable
 import pytest
 
 from balsadb.kv.commands import streams
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.kv.rdb.content import Elements
 from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.payload import seal, write_length
 from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX
 from balsadb.kv.store.pages import LIST
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import OK, ErrorReply
 from kv.commands.test_backlogs import Machine
 
 SIZE = 20_000

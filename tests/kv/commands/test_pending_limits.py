@@ -2,7 +2,7 @@
 
 import pytest
 
-from balsadb.kv.protocol.limits import CONSUMER_BYTES_MAX, Limits
+from balsadb.protocol.limits import CONSUMER_BYTES_MAX, Limits
 from kv.conftest import Fed
 
 NAME = "n" * CONSUMER_BYTES_MAX

@@ -10,10 +10,10 @@ import pytest
 
 from balsadb.errors import CommandError
 from balsadb.kv.apply.runners import run_inside
-from balsadb.kv.protocol.errors import KEY_TOO_LONG, NOT_ONCE, OVER_BUDGET, reply_too_long
-from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LEGACY
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.migration import slices
+from balsadb.protocol.errors import KEY_TOO_LONG, NOT_ONCE, OVER_BUDGET, reply_too_long
+from balsadb.protocol.limits import KEY_BYTES_MAX, LEGACY
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 from kv.commands.test_against_redis import Ours, Upgraded
 from kv.commands.test_types_against_redis import FIELD_EXPIRY, GRAMMAR, SINCE_8_4, WAITING, Draw
 

@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.rdb.cbor import to_json
 from balsadb.kv.rdb.reader import UNLIMITED, BadPayloadError
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
+from balsadb.protocol.errors import CommandFailed
 from kv.cbor_documents import CBOR, TEXT, head, payload, string, tagged
 from kv.conftest import Fed
 

@@ -10,15 +10,15 @@ from hypothesis import strategies as st
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands import key_scans
-from balsadb.kv.protocol.batch import RUN_AS
-from balsadb.kv.protocol.command_slots import first_cursor, slot_of_cursor
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state import scan_cursors
 from balsadb.kv.state.scan_cursors import RESTARTS_MAX, SCAN_IS_STUCK, Cursors
 from balsadb.kv.store.key_encoding import key_prefix
 from balsadb.kv.store.memory_backend import MemoryBackend
+from balsadb.protocol.command_slots import first_cursor, slot_of_cursor
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import ErrorReply
+from balsadb.protocol.wrappers import RUN_AS
 from kv.apply.test_expiring_keys import Timed, write_checkpoints
 from kv.conftest import at_level
 

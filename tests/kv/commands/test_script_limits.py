@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.state.libraries import Libraries
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.lua import Host, Library, Script
 from balsadb.lua.runtime.limits import SCRIPT_MEMORY, SCRIPT_STEPS
+from balsadb.protocol.errors import CommandFailed
 from kv.conftest import Fed
 
 EMPTY = b"""local prefix, results, count = 'rq:job:', 'rq:results:', 0

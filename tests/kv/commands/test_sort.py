@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.key_specs import key_places
+from balsadb.protocol.key_specs import key_places
 from kv.apply.test_acl import Ruled
 
 

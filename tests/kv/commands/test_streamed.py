@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.limits import CURRENT, Limits
-from balsadb.kv.protocol.reply import ErrorReply, Streamed
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.limits import CURRENT, Limits
+from balsadb.protocol.reply import ErrorReply, Streamed
 from kv.commands.test_backlogs import Machine
 
 SIZE = 2_500

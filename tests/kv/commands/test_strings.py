@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LEGACY
+from balsadb.protocol.limits import KEY_BYTES_MAX, LEGACY
 from kv.conftest import Fed
 
 NOT_AN_INTEGER = "-ERR value is not an integer or out of range"

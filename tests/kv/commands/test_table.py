@@ -10,8 +10,8 @@ from balsadb.client.protocol.command_table import places_of_keys
 from balsadb.client.protocol.encoding import TIMEOUT_AFTER_BLOCK, TIMEOUT_AT
 from balsadb.kv.commands.describe import describe
 from balsadb.kv.commands.table import COMMANDS, Kind, lookup, unknown_command, wrong_arity
-from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.reply import SetReply
+from balsadb.protocol.key_specs import key_places
+from balsadb.protocol.reply import SetReply
 from command_tables import DOCUMENTATION, OF_CLIENTS, for_clients, written
 
 

@@ -16,8 +16,8 @@ from typing import Any
 import hiredis
 import pytest
 
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.store.pages import Page, decode_page
+from balsadb.protocol.reply import Reply
 from balsadb.resp.encode import encode_reply
 from kv.commands.test_against_redis import Redis, Upgraded, fits, is_read, redis  # noqa: F401 - a fixture
 from tiers import few

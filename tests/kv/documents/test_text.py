@@ -7,8 +7,8 @@ import pytest
 
 from balsadb.kv.documents import text
 from balsadb.kv.documents.text import Codec
-from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.errors import CommandFailed
 from balsadb.sim.commands.documents import draw_value
 
 

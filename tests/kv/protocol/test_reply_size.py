@@ -6,8 +6,9 @@ from typing import get_args, get_origin
 
 import pytest
 
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import (
+from balsadb.kv.protocol.reply_size import held_bytes, reply_bytes, value_bytes
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import (
     Blocked,
     ByProtocol,
     ErrorReply,
@@ -25,7 +26,6 @@ from balsadb.kv.protocol.reply import (
     Streamed,
     Verbatim,
 )
-from balsadb.kv.protocol.reply_size import held_bytes, reply_bytes, value_bytes
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.clients.net.reply_weight import unread_bytes
 from kv.conftest import Fed

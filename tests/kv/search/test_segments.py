@@ -9,7 +9,6 @@ from collections import defaultdict
 import pytest
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import CURRENT, STEP_WORK
 from balsadb.kv.search import catalog, layout
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.segments.texts import HEADER, header_of, invert
@@ -17,6 +16,7 @@ from balsadb.kv.search.words.tokenizers import ASCII, UNICODE, term_of
 from balsadb.kv.store.pages import PAGE_BYTES, make_leaf
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.btree import Tree
+from balsadb.protocol.limits import CURRENT, STEP_WORK
 from kv.conftest import Fed
 
 TINY = dataclasses.replace(

@@ -5,10 +5,10 @@ import math
 
 import pytest
 
-from balsadb.kv.protocol.limits import CURRENT
 from balsadb.kv.search import expansion
 from balsadb.kv.search.expansion import edit_distance
 from balsadb.kv.search.text import words_of
+from balsadb.protocol.limits import CURRENT
 
 SCHEMA = "SCHEMA title TEXT WEIGHT 2 body TEXT NOSTEM INDEXEMPTY n NUMERIC"
 BOOKS = {

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import CURRENT
 from balsadb.kv.search import expansion, rows
 from balsadb.kv.search.words.tokenizers import encoded
+from balsadb.protocol.limits import CURRENT
 from kv.conftest import RAISE_LEVEL, Fed
 
 TEXTS = {

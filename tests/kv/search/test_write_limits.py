@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from balsadb.kv.protocol.limits import CURRENT
+from balsadb.protocol.limits import CURRENT
 from kv.conftest import Fed
 
 WORDS = b" ".join(b"w%d" % number for number in range(2_000))

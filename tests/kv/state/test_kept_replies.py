@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.limits import SESSION_BYTES_MAX
+from balsadb.protocol.limits import SESSION_BYTES_MAX
 from kv.conftest import words
 from kv.state.test_sessions import Timed, reborn
 

@@ -7,8 +7,8 @@ import random
 import pytest
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import EVICTABLE_IDLE_MS as MINUTE
 from balsadb.kv.store.memory_backend import MemoryBackend
+from balsadb.protocol.limits import EVICTABLE_IDLE_MS as MINUTE
 from kv.state.test_sessions import EXPIRED, Timed, reborn
 from kv.state.test_sessions_of_users import with_users
 

@@ -13,7 +13,10 @@ from balsadb.kv.apply.cold_keys import cold_names
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.limits import (
+from balsadb.kv.state.sessions import SEQUENCE_BYTES, round_up
+from balsadb.kv.store.memory_backend import MemoryBackend
+from balsadb.kv.store.metadata import decode_metadata
+from balsadb.protocol.limits import (
     EXPIRED_PER_ENTRY_MAX,
     SESSION_BYTES_MAX,
     SESSION_TTL_MS_MAX,
@@ -21,9 +24,6 @@ from balsadb.kv.protocol.limits import (
     SESSION_WINDOW,
     Limits,
 )
-from balsadb.kv.state.sessions import SEQUENCE_BYTES, round_up
-from balsadb.kv.store.memory_backend import MemoryBackend
-from balsadb.kv.store.metadata import decode_metadata
 from kv.conftest import Fed, at_level, plain, words, write
 
 EXPIRED = "-SESSIONEXPIRED there is no such session, or no more; this request did nothing"

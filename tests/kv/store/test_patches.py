@@ -11,7 +11,6 @@ from balsadb.errors import LocalFault
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.store.cached_store import PATCHED_SHARE_BYTES, PATCHED_SHARE_MAX
 from balsadb.kv.store.key_encoding import is_page, is_patch
 from balsadb.kv.store.memory_backend import MemoryBackend
@@ -19,6 +18,7 @@ from balsadb.kv.store.metadata import decode_metadata
 from balsadb.kv.store.pages import Leaf
 from balsadb.kv.store.records import encode_record
 from balsadb.kv.types.btree import NODE_BYTES
+from balsadb.protocol.limits import LEGACY
 from balsadb.storage.backup.file import verify_backup, write_backup
 from balsadb.storage.state.checkpoint_batch import stored_key
 from balsadb.storage.state.rocksdb import StateStore

@@ -59,7 +59,7 @@ FEED_BUGS = (
         (
             "replica.requests.intake:Intake._queue_write",
             "    queues = ",
-            "    from balsadb.kv.protocol.reply import Publication\n"
+            "    from balsadb.protocol.reply import Publication\n"
             "    published = [argv for argv in request.commands if argv[0] == b'PUBLISH']\n"
             "    self._machine.observed.messages += [Publication(*argv[1:], False) for argv in published]\n"
             "    queues = ",

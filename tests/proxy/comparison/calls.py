@@ -2,7 +2,7 @@
 
 import itertools
 
-from balsadb.kv.protocol.key_specs import key_places
+from balsadb.protocol.key_specs import key_places
 from balsadb.sim.commands.generator import CALLABLE, CommandGenerator
 from balsadb.sim.commands.values import Values
 

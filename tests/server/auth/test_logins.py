@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from balsadb.kv.apply.acl import Users
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.server.auth import logins, passwords
 from balsadb.server.auth.logins import Logins
 from balsadb.server.auth.passwords import hash_password

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.commands.acl import list_users
-from balsadb.kv.protocol.errors import DEFAULT_USER
-from balsadb.kv.protocol.reply import OK
+from balsadb.protocol.errors import DEFAULT_USER
+from balsadb.protocol.reply import OK
 from balsadb.server.auth import logins, passwords
 from balsadb.server.auth.user_changes import make_loggable
 from kit.waiting import until

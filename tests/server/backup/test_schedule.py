@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 import s3_server
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.server.backup.schedule import PATIENCE_LOOKS, BackupSchedule, Report, read_report
 from balsadb.server.backup.taking import Hung, Unavailable, run_process
 from balsadb.storage.backup.listing import find_saved

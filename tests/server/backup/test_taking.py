@@ -12,7 +12,7 @@ import pytest
 sys.path.append(str(Path(__file__).parents[2] / "storage"))
 from state_kit import RECORDS, make_state, metadata
 
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.server.backup.taking import Backups, Unavailable
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.state.rocksdb import StateStore

@@ -7,7 +7,7 @@ from functools import lru_cache
 
 import pytest
 
-from balsadb.kv.protocol.reply import OK
+from balsadb.protocol.reply import OK
 from balsadb.resp.decode import encode_command
 from balsadb.server.clients.dispatch import command_group
 from balsadb.server.clients.dispatch.command_group import names_of

@@ -6,7 +6,7 @@ import gc
 
 import pytest
 
-from balsadb.kv.protocol.reply import ErrorReply, NullArray
+from balsadb.protocol.reply import ErrorReply, NullArray
 from balsadb.replica.requests.request import RequestKind
 from balsadb.resp.parser import CommandParser
 from balsadb.server.clients.dispatch import command_group

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Status
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.kv.state.ownership import UNSPLIT
+from balsadb.protocol.reply import OK, ErrorReply, NullArray, Status
 from balsadb.replica.requests.request import ConnectionOrder, RequestKind
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.settings import Settings

@@ -7,8 +7,8 @@ from collections import defaultdict
 
 import pytest
 
-from balsadb.kv.protocol.glob import Glob
-from balsadb.kv.protocol.reply import Publication, Push
+from balsadb.protocol.glob import Glob
+from balsadb.protocol.reply import Publication, Push
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.net.registry import TURN_FLUSHES_MAX

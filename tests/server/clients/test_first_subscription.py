@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import Publication
+from balsadb.protocol.reply import Publication
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.decode import ReplyParser
 from balsadb.server.clients.context.client_state import ClientState

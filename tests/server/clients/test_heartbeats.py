@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from balsadb.kv.apply.permissions import Permissions
-from balsadb.kv.protocol.reply import OK
+from balsadb.protocol.reply import OK
 from balsadb.server.clients.net.connection import OUTPUT_BYTES_HIGH
 from balsadb.server.clients.net.cut_off import PLAIN_SWEEPS
 from server.client_rig import Rig

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from balsadb.kv.protocol.errors import USES_NOT_COUNTED
+from balsadb.protocol.errors import USES_NOT_COUNTED
 from balsadb.server.clients.services.hotkeys import KEYS_MAX, KeyFrequency
 from server.auth.test_users import connected
 from server.lone_node import lone_node

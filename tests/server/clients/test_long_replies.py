@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.errors import ViewClosed
-from balsadb.kv.protocol.reply import Streamed
+from balsadb.protocol.errors import ViewClosed
+from balsadb.protocol.reply import Streamed
 from balsadb.resp.decode import encode_command
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.net import memory_limit, scheduler

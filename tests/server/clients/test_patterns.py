@@ -8,7 +8,7 @@ import pytest
 
 from balsadb.server.clients.services import patterns
 from balsadb.server.clients.services.patterns import Patterns
-from kv.protocol.reference_glob import matches
+from protocol.reference_glob import matches
 
 PIECES = b"*", b"*", b"?", b"[", b"]", b"^", b"\\", b"a", b"b", b"ab", b"abba", b"\n"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.reply import Publication
+from balsadb.protocol.reply import Publication
 from balsadb.replica.messages import CHANNEL_BYTES_MAX
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.subscriber_counts import (

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.reply import Push
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.reply import Push
 from balsadb.server.clients.commands.tracking import PREFIXES_BYTES_MAX, _check_prefixes
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.subscriptions import (

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from balsadb.errors import ProtocolError, UsageError
-from balsadb.kv.protocol.reply import ErrorReply, MapReply
+from balsadb.protocol.reply import ErrorReply, MapReply
 from balsadb.raft.types import Configuration
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from balsadb.kv.commands.table import COMMANDS, lookup
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.server.telemetry.counters import (
     PENDING_MAX,
     SECONDS,

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import NodeId
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import Configuration
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind

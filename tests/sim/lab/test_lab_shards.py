@@ -7,8 +7,8 @@ with many concurrent clients under all faults.
 import pytest
 
 from balsadb.errors import NotApplied
-from balsadb.kv.protocol.hash_slots import key_slot
-from balsadb.kv.protocol.reply import OK
+from balsadb.protocol.hash_slots import key_slot
+from balsadb.protocol.reply import OK
 from balsadb.sim.faults import FaultPlan
 from balsadb.sim.runs import Kind, describe, run_seed
 from simulated_shards import SimulatedShards

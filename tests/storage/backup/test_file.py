@@ -10,8 +10,8 @@ from google_crc32c import extend, value
 from state_kit import CLUSTER, RECORDS, make_state, metadata
 
 from balsadb.errors import DataError, StorageError
-from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LEGACY
 from balsadb.kv.store.records import encode_record
+from balsadb.protocol.limits import KEY_BYTES_MAX, LEGACY
 from balsadb.storage.backup import file as backup
 from balsadb.storage.backup.file import BackupReader, verify_backup, write_backup
 from balsadb.storage.state.rocksdb import StateStore

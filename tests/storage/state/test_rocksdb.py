@@ -19,12 +19,12 @@ from memory_files import MemoryFiles, Stopped
 from balsadb.errors import DataError, LocalFault, StorageError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.batch import encode_batch
-from balsadb.kv.protocol.errors import ViewClosed
 from balsadb.kv.store import expiry_index, read_cache
 from balsadb.kv.store.key_encoding import key_prefix, page_name, quoted
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import decode_metadata, encode_metadata
 from balsadb.kv.store.records import encode_record
+from balsadb.protocol.errors import ViewClosed
 from balsadb.storage.io.files import OsFiles
 from balsadb.storage.state import links, usage
 from balsadb.storage.state import rocksdb as state_module

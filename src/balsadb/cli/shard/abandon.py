@@ -18,12 +18,12 @@ from balsadb.cli.signals import stopped_like_ctrl_c
 from balsadb.client.protocol.encoding import Word
 from balsadb.client.tools.contact import Contact, MissingFlags
 from balsadb.errors import BalsaError, ClientError, CommandError, UsageError
-from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.shard_map import HOME, decode_map
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.store.databases import Databases
 from balsadb.kv.store.metadata import StateMetadata, decode_metadata
 from balsadb.kv.store.pages import SEARCH_INDEX
+from balsadb.protocol.errors import SYNTAX_ERROR
 from balsadb.shards.reports import ASK_FOR_REPORT
 from balsadb.storage.backup.file import verify_backup
 from balsadb.storage.backup.into_shard import Source, check_target, writing_first_state

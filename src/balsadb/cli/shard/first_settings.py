@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from balsadb.cli.shard.shares import Part
-from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.state.memory_limits import DATABASE_SETTINGS, LIMIT, POLICY, of_database
+from balsadb.protocol.hash_slots import SLOTS
 from balsadb.storage.backup.file import BackupInfo
 from balsadb.storage.backup.merged_settings import merge_settings
 

@@ -11,7 +11,7 @@ from balsadb.cli.shard.split import FIRST_SECONDS
 from balsadb.cli.shard.spread import Spread
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import BalsaError, UsageError
-from balsadb.kv.protocol.hash_slots import SLOTS
+from balsadb.protocol.hash_slots import SLOTS
 from balsadb.util.printable import say
 
 

@@ -11,9 +11,9 @@ from balsadb.client.tools.ask import pairs, parse_info
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown
 from balsadb.kv.apply.sweeping import with_share
-from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.kv.protocol.shard_map import HOME, ShardMap
 from balsadb.kv.state.cluster_settings import ClusterSettings
+from balsadb.protocol.hash_slots import SLOTS
 from balsadb.shards.reports import ASK_FOR_REPORT, read_report
 from balsadb.util.address import format_address, parse_address
 

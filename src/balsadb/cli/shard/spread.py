@@ -7,7 +7,7 @@ from balsadb.cli.shard.family import Found
 from balsadb.cli.shard.listing import spell_slots
 from balsadb.cli.shard.split import ASK_SECONDS, Split
 from balsadb.client.tools.contact import Contact
-from balsadb.kv.protocol.hash_slots import SLOTS
+from balsadb.protocol.hash_slots import SLOTS
 
 
 class Spread(Split):

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.cli.quoting import quoted, text_of
-from balsadb.kv.protocol.reply import ErrorReply, NullArray, Reply, Status
+from balsadb.protocol.reply import ErrorReply, NullArray, Reply, Status
 from balsadb.util.printable import printable
 
 PAIRED: Final = frozenset((b"HGETALL", b"ZPOPMAX", b"ZPOPMIN"))

@@ -34,7 +34,7 @@ from balsadb.errors import (
     UsageError,
 )
 from balsadb.kv.commands.table import lookup, unknown_command, wrong_arity
-from balsadb.kv.protocol.reply import OK, QUEUED, Reply, Status
+from balsadb.protocol.reply import OK, QUEUED, Reply, Status
 from balsadb.util.address import format_address
 
 LISTENING: Final = frozenset((b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE", b"MONITOR"))

@@ -9,7 +9,7 @@ from typing import Final
 from balsadb.cli.quoting import quoted
 from balsadb.kv.commands.spec import Command
 from balsadb.kv.commands.table import COMMANDS, lookup
-from balsadb.kv.protocol.key_specs import key_places
+from balsadb.protocol.key_specs import key_places
 from balsadb.resp.inline import split_arguments
 
 OWN: Final = {

@@ -21,7 +21,7 @@ from balsadb.cli.shell.guidance import candidates, describe, overview
 from balsadb.client.config.resolution import find_target
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import BalsaError, NotApplied
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.resp.inline import split_arguments
 from balsadb.util.address import format_addresses
 from balsadb.util.printable import say

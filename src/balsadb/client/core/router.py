@@ -34,7 +34,7 @@ from balsadb.client.core.spread.whole import Whole, join_finished
 from balsadb.client.core.status import Status
 from balsadb.client.protocol.encoding import Command, Kind, encode
 from balsadb.client.protocol.handshake import Handshake
-from balsadb.kv.protocol.limits import EVICTABLE_NONCE
+from balsadb.protocol.limits import EVICTABLE_NONCE
 
 CATCH_UP_SECONDS: Final = 0.6
 """What a working shard's calls have left at least, after connecting to another has used up their time."""

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.client.protocol.encoding import Command, Kind, bulk, command
-from balsadb.kv.protocol.limits import EVICTABLE_IDLE_MS, EVICTABLE_NONCE, SESSION_WINDOW
+from balsadb.protocol.limits import EVICTABLE_IDLE_MS, EVICTABLE_NONCE, SESSION_WINDOW
 
 DEFAULT_TTL: Final = 60.0
 LONG_TIMEOUT: Final = DEFAULT_TTL / 2

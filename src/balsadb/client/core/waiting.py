@@ -11,7 +11,7 @@ from math import inf
 from typing import Final
 
 from balsadb.client.protocol.encoding import Command, Kind
-from balsadb.kv.protocol.reply import NullArray
+from balsadb.protocol.reply import NullArray
 
 INTERRUPT: Final = b"\n"
 """Unblocks the command in flight. A node ignores it if that has not blocked yet."""

@@ -21,7 +21,7 @@ from balsadb.client.failover.routes import (
 from balsadb.client.failover.state import ConnectionState
 from balsadb.client.protocol.administration import pin_for
 from balsadb.client.protocol.encoding import Command, Kind, unchecked
-from balsadb.kv.protocol.command_slots import NO_SLOT
+from balsadb.protocol.command_slots import NO_SLOT
 
 _READ: Final = Kind.READ
 _ONCE: Final = Kind.ONCE

@@ -15,7 +15,7 @@ from balsadb.client.protocol.encoding import (
     TIMEOUT_AFTER_BLOCK,
     TIMEOUT_AT,
 )
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.limits import NAME_BYTES_MAX
 
 QUICK_WRITE: Final = 0
 """Runs in a session, and delays a node's other writes no longer than it takes to apply."""

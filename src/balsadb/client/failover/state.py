@@ -6,8 +6,8 @@ from typing import Final
 
 from balsadb.client.protocol.handshake import Handshake
 from balsadb.client.protocol.history import Pin
-from balsadb.kv.protocol.command_slots import CHANNELS_SLOT, NO_REVISION
-from balsadb.kv.protocol.hash_slots import key_slot
+from balsadb.protocol.command_slots import CHANNELS_SLOT, NO_REVISION
+from balsadb.protocol.hash_slots import key_slot
 from balsadb.resp.decode import encode_command
 
 SUBSCRIBING: Final = {

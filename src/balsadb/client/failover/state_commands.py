@@ -20,7 +20,7 @@ from balsadb.client.failover.routes import (
 from balsadb.client.failover.transaction import OK
 from balsadb.client.protocol.encoding import Kind, unchecked
 from balsadb.client.protocol.error_classes import is_of_watch_limit
-from balsadb.kv.protocol.command_slots import NO_REVISION
+from balsadb.protocol.command_slots import NO_REVISION
 from balsadb.resp.decode import encode_command
 from balsadb.resp.frames import decode_frame
 

@@ -23,7 +23,7 @@ from balsadb.client.protocol.encoding import (
 )
 from balsadb.client.protocol.error_classes import fails_transaction, is_aborted_exec
 from balsadb.errors import AuthenticationError
-from balsadb.kv.protocol.numbers import is_database
+from balsadb.protocol.numbers import is_database
 from balsadb.resp.decode import encode_command
 
 OK: Final = b"+OK\r\n"

@@ -25,7 +25,7 @@ from balsadb.client.failover.transaction import EXEC, OK, TOO_LARGE, Transaction
 from balsadb.client.protocol.administration import ShardPin
 from balsadb.client.protocol.encoding import Kind, unchecked
 from balsadb.client.protocol.error_classes import is_aborted_exec, is_of_replaced_history
-from balsadb.kv.protocol.command_slots import NO_REVISION
+from balsadb.protocol.command_slots import NO_REVISION
 
 _OF_CLERK: Final = [b"WATCH"], [b"DISCARD"]
 

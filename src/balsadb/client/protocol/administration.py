@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.client.protocol.history import Pin
-from balsadb.kv.protocol.command_slots import upper_name
+from balsadb.protocol.command_slots import upper_name
 
 CHANGES: Final = {
     b"CLIENT": b"KILL PAUSE UNPAUSE".split(),

@@ -2,7 +2,7 @@
 
 The client package has no handlers, so `make docs` copies the rows below from the nodes' command table. A row
 is a command's name, its arity as in COMMAND INFO, its traits, and after a bar its keys in the notation of
-`kv.protocol.key_specs`:
+`protocol.key_specs`:
 
     read, write       whether it may change anything
     once              it may run in a session
@@ -17,7 +17,7 @@ from __future__ import annotations
 from functools import cache
 from typing import Final
 
-from balsadb.kv.protocol.key_specs import KeySpec, key_places, parse_specs
+from balsadb.protocol.key_specs import KeySpec, key_places, parse_specs
 
 _TABLE: Final = b"""
 APPEND 3 write once | 1

@@ -12,7 +12,7 @@ from typing import Any, Final
 from balsadb.client.protocol.command_table import having
 from balsadb.client.protocol.history import Pin
 from balsadb.errors import CommandError, UsageError
-from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, Status
+from balsadb.protocol.reply import ErrorReply, MapReply, NullArray, Reply, Status
 
 ARGUMENTS_MAX = 2_097_152
 """The server's limit on the number of arguments of one command."""
@@ -137,7 +137,7 @@ class Command:
         """For a blocking read, the same read with the shortest timeout."""
         self.pin: Pin | None = None
         self.slot = UNKNOWN_SLOT
-        """What the command is routed by in a spread database (`kv.protocol.command_slots`)."""
+        """What the command is routed by in a spread database (`protocol.command_slots`)."""
 
     @property
     def name(self) -> bytes:

@@ -15,8 +15,8 @@ from enum import Enum
 from typing import Final
 
 from balsadb.client.protocol.history import REPLACED
-from balsadb.kv.protocol.errors import DISKS_FULL
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.errors import DISKS_FULL
+from balsadb.protocol.reply import ErrorReply
 
 
 class ErrorClass(Enum):

@@ -11,7 +11,7 @@ from typing import Any
 from balsadb.client.protocol.command_table import places_of_keys
 from balsadb.client.protocol.encoding import Command, Kind, unchecked
 from balsadb.client.protocol.operations import Wait
-from balsadb.kv.protocol.reply import MapReply
+from balsadb.protocol.reply import MapReply
 
 
 def ask_for_ends(wait: Wait) -> Command | None:

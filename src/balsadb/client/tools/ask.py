@@ -16,7 +16,7 @@ from balsadb.client.core.call import Address
 from balsadb.client.protocol.encoding import Word, encode, to_python
 from balsadb.client.protocol.error_classes import ErrorClass, judge
 from balsadb.errors import AuthenticationError, CommandError, NoServer, OutcomeUnknown
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.resp.decode import ReplyParser
 from balsadb.util.address import format_address
 

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.crossing import set_map
-from balsadb.kv.protocol.errors import SYNTAX_ERROR
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.shard_map import HOME_KEY, INDEX_GAP, Shard, ShardMap, encode_map
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.metadata import StateMetadata, encode_metadata, state_version
+from balsadb.protocol.errors import SYNTAX_ERROR
+from balsadb.protocol.reply import ErrorReply, Reply
 
 INDEX_MAX: Final = 2**53 - INDEX_GAP
 """No log begins above this, so that revisions stay exact in Lua and JavaScript."""

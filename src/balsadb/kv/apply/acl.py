@@ -22,7 +22,9 @@ from balsadb.errors import LocalFault
 from balsadb.kv.apply.confinement import is_database_rule, read_databases
 from balsadb.kv.apply.permissions import READ, WRITE, Permissions, goes_with, is_known, split_pattern
 from balsadb.kv.commands.table import is_too_new, lookup, wrong_arity
-from balsadb.kv.protocol.errors import (
+from balsadb.kv.protocol.features import NEWEST, features_at
+from balsadb.kv.state.user import AccountView, User
+from balsadb.protocol.errors import (
     BAD_USER_NAME,
     DEFAULT_USER,
     OTHER_SALT,
@@ -32,17 +34,15 @@ from balsadb.kv.protocol.errors import (
     bad_modifier,
     shown,
 )
-from balsadb.kv.protocol.features import NEWEST, features_at
-from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX
-from balsadb.kv.protocol.limits import (
+from balsadb.protocol.glob import PATTERN_BYTES_MAX
+from balsadb.protocol.limits import (
     USER_NAME_BYTES_MAX,
     USER_PASSWORDS_MAX,
     USER_PATTERNS_MAX,
     USERS_BYTES_MAX,
     USERS_MAX,
 )
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
-from balsadb.kv.state.user import AccountView, User
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 from balsadb.util.messagepack import Decoder
 
 DEFAULT: Final = b"default"

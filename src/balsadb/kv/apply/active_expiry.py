@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Protocol
 
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
+from balsadb.protocol.limits import EXPIRED_PER_ENTRY_MAX
 
 
 class Expiring(Protocol):

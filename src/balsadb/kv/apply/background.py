@@ -14,15 +14,15 @@ from balsadb.kv.apply.eviction import measure
 from balsadb.kv.apply.expiring_keys import expire_backlog
 from balsadb.kv.apply.pruning import begin_pass, is_bloated, may_prune, prune
 from balsadb.kv.apply.sweeping import sweep
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_command
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.search.upkeep import backfill_next, maintain_next
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.state.steps import Step
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.databases import Databases
+from balsadb.protocol.errors import SYNTAX_ERROR, unknown_command
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import OK, Reply
 
 STEP: Final = b"RAFT.STEP"
 STEP_SIZE_MAX: Final = 1_024

@@ -9,8 +9,6 @@ from balsadb.kv.commands.data_types import DATA_TYPES
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.stream_reading import group_options
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import RUN_AS
-from balsadb.kv.protocol.wrappers import run_as_database, unwrap_once, unwrap_run_as
 from balsadb.kv.state.change_feed import Change
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import followed, generation_of, is_followed, page_name
@@ -18,6 +16,7 @@ from balsadb.kv.store.pages import STREAM, Branch, Collection, Leaf
 from balsadb.kv.store.records import VALUE
 from balsadb.kv.store.shared_ids import fits
 from balsadb.kv.types.streams import group_progress
+from balsadb.protocol.wrappers import RUN_AS, run_as_database, unwrap_once, unwrap_run_as
 
 ANY_KIND: Final = -1
 """The `BlockedOn.kind` of CHANGES, which waits for a change to a key of any type."""

@@ -7,12 +7,12 @@ from typing import Final
 
 from balsadb.kv.protocol.batch import ONCE_EXEC
 from balsadb.kv.protocol.batch_types import Caller, SelectedCaller
-from balsadb.kv.protocol.errors import REPLY_WITHHELD
-from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
-from balsadb.kv.protocol.wrappers import is_once, unwrap_once
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.user import AccountView
 from balsadb.kv.store.databases import DATABASES
+from balsadb.protocol.errors import REPLY_WITHHELD
+from balsadb.protocol.reply import ErrorReply, Reply, Status
+from balsadb.protocol.wrappers import is_once, unwrap_once
 
 _NO_END: Final = 2**32
 _SELECTED: Final = SelectedCaller  # a module-level alias: mypyc looks up an imported name on every use

@@ -23,19 +23,8 @@ from balsadb.kv.commands.key_scans import place
 from balsadb.kv.commands.needs import Need
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.table import COMMANDS, lookup
-from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS, decode_batch
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, decode_batch
 from balsadb.kv.protocol.batch_types import Batch, SelectedBatch
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.wrappers import (
-    HEADER_ARGUMENTS,
-    run_as_database,
-    unwrap_once,
-    unwrap_run_as,
-    unwrap_transactions,
-)
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.steps import EXPIRY_WORK
 from balsadb.kv.store.cached_store import CachedStore
@@ -47,6 +36,18 @@ from balsadb.kv.store.record_table import MISSING
 from balsadb.kv.store.stubs import is_stub
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.hashes import is_stub_with_deadlines
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.key_specs import key_places
+from balsadb.protocol.limits import EXPIRED_PER_ENTRY_MAX
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.wrappers import (
+    HEADER_ARGUMENTS,
+    RUN_AS,
+    run_as_database,
+    unwrap_once,
+    unwrap_run_as,
+    unwrap_transactions,
+)
 
 type Needs = dict[bytes, Need]
 """For each storage key to prefetch, whether its value or only its header is needed; in the order of use."""

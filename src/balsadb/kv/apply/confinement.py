@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from balsadb.kv.commands.options import each_option
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX
-from balsadb.kv.protocol.numbers import is_database
 from balsadb.kv.store.databases import DATABASES
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.glob import PATTERN_BYTES_MAX
+from balsadb.protocol.numbers import is_database
 
 EVERY_DATABASE: Final = DATABASES
 """Stands for a database that is not known. It is open only to a user who may use all."""

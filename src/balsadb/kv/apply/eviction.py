@@ -11,14 +11,14 @@ from balsadb.kv.apply.pruning import prune
 from balsadb.kv.commands.config import set_for_cluster
 from balsadb.kv.commands.raft import raise_level
 from balsadb.kv.protocol.event_classes import EVICTED
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.search.upkeep import measure_indexes, update_indexes
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.observations import GONE
 from balsadb.kv.state.own_keys import reclaim
 from balsadb.kv.state.steps import Step
 from balsadb.kv.store.key_encoding import generation_of, is_key, keys_of
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import OK, Reply
 
 MEASURE: Final = b"RAFT.MEASURE"
 EVICT: Final = b"RAFT.EVICT"

@@ -28,7 +28,14 @@ from balsadb.kv.apply.transactions import count_commands, run_transaction, run_t
 from balsadb.kv.commands.sessions import run_once
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.batch_types import Caller
-from balsadb.kv.protocol.errors import (
+from balsadb.kv.protocol.reply_size import reply_bytes
+from balsadb.kv.search.upkeep import update_indexes
+from balsadb.kv.state.faults import ALL_COMMANDS
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.session_record import checksum_of
+from balsadb.kv.state.user import AccountView
+from balsadb.kv.store.work_meter import COMMAND_UNITS, UNIT_BYTES
+from balsadb.protocol.errors import (
     HALTING,
     NOT_LOGGED,
     OVER_BUDGET,
@@ -38,16 +45,9 @@ from balsadb.kv.protocol.errors import (
     skipped,
     undone,
 )
-from balsadb.kv.protocol.limits import READS_BYTES_MAX
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
-from balsadb.kv.protocol.reply_size import reply_bytes
-from balsadb.kv.protocol.wrappers import unwrap_once
-from balsadb.kv.search.upkeep import update_indexes
-from balsadb.kv.state.faults import ALL_COMMANDS
-from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.session_record import checksum_of
-from balsadb.kv.state.user import AccountView
-from balsadb.kv.store.work_meter import COMMAND_UNITS, UNIT_BYTES
+from balsadb.protocol.limits import READS_BYTES_MAX
+from balsadb.protocol.reply import OK, ErrorReply, Reply
+from balsadb.protocol.wrappers import unwrap_once
 
 if TYPE_CHECKING:
     from mypy_extensions import i64

@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 
 from balsadb.kv.protocol.event_classes import EXPIRED, GENERIC, HASH
-from balsadb.kv.protocol.limits import FIELDS_EXPIRED_MAX
 from balsadb.kv.search.upkeep import update_indexes
 from balsadb.kv.state.expiry_entries import add_expiry_entry
 from balsadb.kv.state.keyspace import Keyspace
@@ -17,6 +16,7 @@ from balsadb.kv.store.key_encoding import generation_of
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE, Record, deadline_of
 from balsadb.kv.types.hashes import Hash, has_deadlines, is_stub_with_deadlines
+from balsadb.protocol.limits import FIELDS_EXPIRED_MAX
 
 
 def expire_backlog(space: Keyspace, step: Step) -> None:

@@ -8,8 +8,10 @@ from typing import Final
 from balsadb.kv.apply.runners import HEADERS
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.table import COMMANDS, lookup, specs_of
-from balsadb.kv.protocol.batch import ONCE, ONCE_EXEC, RUN_AS
-from balsadb.kv.protocol.command_slots import (
+from balsadb.kv.protocol.batch import ONCE_EXEC
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.ownership import Slots
+from balsadb.protocol.command_slots import (
     COMBINED,
     MANY_SLOTS,
     NO_SLOT,
@@ -20,13 +22,11 @@ from balsadb.kv.protocol.command_slots import (
     slot_of_transaction,
     upper_name,
 )
-from balsadb.kv.protocol.errors import CROSS_SLOT, CROSS_SLOT_IN_SESSION
-from balsadb.kv.protocol.hash_slots import key_slot
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS, OWN_SLOTS, unwrap_once, unwrap_slots
-from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.ownership import Slots
+from balsadb.protocol.errors import CROSS_SLOT, CROSS_SLOT_IN_SESSION
+from balsadb.protocol.hash_slots import key_slot
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import ErrorReply
+from balsadb.protocol.wrappers import HEADER_ARGUMENTS, ONCE, OWN_SLOTS, RUN_AS, unwrap_once, unwrap_slots
 
 _OF_ANY_DATABASE: Final = frozenset({b"FUNCTION", b"RAFT.DIGEST", b"RAFT.DIGESTAT"})
 _CONFIGURING: Final = frozenset({CONFIG_SET, b"CONFIG.EVENTS"})

@@ -25,10 +25,6 @@ from balsadb.kv.apply.statistics import Statistics
 from balsadb.kv.apply.stored import Fields, Safeguards, StoredState, all_parts
 from balsadb.kv.protocol.batch import SEQUENCE_GAP, decode_batch
 from balsadb.kv.protocol.batch_types import Batch, Caller, CallerBatch, SelectedBatch
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.limits import SESSIONS_MAX, Limits
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.kv.state.digests import hash_state
 from balsadb.kv.state.faults import ALL_COMMANDS, EXPIRY, EXPIRY_PAUSE_MS, EntryFailed, Fault
@@ -47,6 +43,10 @@ from balsadb.kv.store.pages import Page
 from balsadb.kv.store.records import VALUE, Record
 from balsadb.kv.store.store_view import CACHE_BYTES
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.limits import SESSIONS_MAX, Limits
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import Reply
 
 _READS: Final = READS  # module-level aliases: mypyc looks up an imported name on every use
 

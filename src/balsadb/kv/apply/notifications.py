@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.event_classes import MISS
-from balsadb.kv.protocol.key_specs import key_places
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.protocol.key_specs import key_places
 
 
 def notify_misses(space: Keyspace, argv: list[bytes]) -> None:

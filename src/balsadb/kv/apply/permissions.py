@@ -13,18 +13,18 @@ from balsadb.kv.apply.confinement import EVERY_DATABASE, NO_DATABASE, closed_by,
 from balsadb.kv.commands.conditions import CONDITIONS
 from balsadb.kv.commands.spec import CATEGORIES, MODULE_CATEGORIES, Command
 from balsadb.kv.commands.table import COMMANDS, is_too_new, lookup
-from balsadb.kv.protocol.batch import EXEC, ONCE
-from balsadb.kv.protocol.errors import (
+from balsadb.kv.protocol.batch import EXEC
+from balsadb.kv.protocol.features import NEWEST, UNSHARED, features_at
+from balsadb.protocol.errors import (
     NO_CHANNEL_PERMISSION,
     NO_DATABASE_PERMISSION,
     NO_KEY_PERMISSION,
     no_permission,
 )
-from balsadb.kv.protocol.features import NEWEST, UNSHARED, features_at
-from balsadb.kv.protocol.glob import Glob
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
-from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS, SLOTS_READ, SLOTS_WRITE
+from balsadb.protocol.glob import Glob
+from balsadb.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.reply import OK, ErrorReply, Reply
+from balsadb.protocol.wrappers import HEADER_ARGUMENTS, ONCE, SLOTS_READ, SLOTS_WRITE
 
 BACKUP: Final = b"RAFT|BACKUP"
 """The permission for a backup over HTTP, which is checked as if it were the command RAFT BACKUP."""

@@ -7,11 +7,10 @@ from typing import Final
 
 from balsadb.kv.apply.reads import read_failed, run_read, run_read_transaction
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import RUN_AS
-from balsadb.kv.protocol.reply import Reply
-from balsadb.kv.protocol.wrappers import run_as_database, unwrap_run_as, unwrap_slots
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.store_view import StoreView
+from balsadb.protocol.reply import Reply
+from balsadb.protocol.wrappers import RUN_AS, run_as_database, unwrap_run_as, unwrap_slots
 from balsadb.util.compiled import mypyc_attr
 
 _UNBOUNDED: Final = (b"KEYS", b"DBSIZE")

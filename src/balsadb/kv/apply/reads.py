@@ -25,8 +25,14 @@ from balsadb.kv.apply.runners import (
 from balsadb.kv.commands import lists, memory
 from balsadb.kv.commands.spec import Handler, Kind
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import EXEC, RUN_AS
-from balsadb.kv.protocol.errors import (
+from balsadb.kv.protocol.batch import EXEC
+from balsadb.kv.protocol.event_classes import MISS
+from balsadb.kv.state.faults import Fault
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.page_ownership import owner_among
+from balsadb.kv.state.removals import is_unchanged
+from balsadb.kv.store.shared_ids import DamagedTree
+from balsadb.protocol.errors import (
     LEFT_SLOT,
     NOT_A_READ,
     NOT_IN_TRANSACTION,
@@ -35,21 +41,16 @@ from balsadb.kv.protocol.errors import (
     damaged_key,
     reply_too_long,
 )
-from balsadb.kv.protocol.event_classes import MISS
-from balsadb.kv.protocol.reply import Blocked, ErrorReply, NullArray, Reply
-from balsadb.kv.protocol.wrappers import (
+from balsadb.protocol.reply import Blocked, ErrorReply, NullArray, Reply
+from balsadb.protocol.wrappers import (
     EXEC_READ,
     HEADER_ARGUMENTS,
+    RUN_AS,
     run_as_database,
     unwrap_run_as,
     unwrap_transactions,
     watched_by,
 )
-from balsadb.kv.state.faults import Fault
-from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.page_ownership import owner_among
-from balsadb.kv.state.removals import is_unchanged
-from balsadb.kv.store.shared_ids import DamagedTree
 
 _READS: Final = READS  # a module-level alias: mypyc looks up an imported name on every use
 

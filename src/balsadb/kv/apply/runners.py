@@ -24,7 +24,14 @@ from balsadb.kv.commands.raft import (
 from balsadb.kv.commands.spec import Command, Handler, Kind
 from balsadb.kv.commands.table import COMMANDS, NEWEST_COMMAND, is_too_new, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
-from balsadb.kv.protocol.errors import (
+from balsadb.kv.protocol.features import UNSHARED
+from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
+from balsadb.kv.search.upkeep import BACKFILL
+from balsadb.kv.search.write_limits import KEY_COMMANDS, limited, run_and_index
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.parts import ABANDON, PART
+from balsadb.kv.state.scattered_changes import FEW_ELEMENTS, change_elements
+from balsadb.protocol.errors import (
     NOT_IN_SCRIPT,
     NOT_ONCE,
     READ_ONLY_SCRIPT,
@@ -34,16 +41,9 @@ from balsadb.kv.protocol.errors import (
     unknown_command,
     wrong_arity,
 )
-from balsadb.kv.protocol.features import UNSHARED
-from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.reply import OK, ErrorReply, PublishCount, Reply, Status
-from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
-from balsadb.kv.protocol.wrappers import unwrap_once, unwrap_run_as
-from balsadb.kv.search.upkeep import BACKFILL
-from balsadb.kv.search.write_limits import KEY_COMMANDS, limited, run_and_index
-from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.parts import ABANDON, PART
-from balsadb.kv.state.scattered_changes import FEW_ELEMENTS, change_elements
+from balsadb.protocol.key_specs import key_places
+from balsadb.protocol.reply import OK, ErrorReply, PublishCount, Reply, Status
+from balsadb.protocol.wrappers import unwrap_once, unwrap_run_as
 
 type _Runner = tuple[Handler, int, int]
 """A handler with the minimum and maximum length of its argument vector."""

@@ -36,10 +36,6 @@ from balsadb.kv.commands.crossing import changes_catalog, end_catalog_change, se
 from balsadb.kv.commands.databases import database_number
 from balsadb.kv.commands.functions import function
 from balsadb.kv.commands.sessions import run_once
-from balsadb.kv.protocol.batch import ONCE
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, unknown_command
-from balsadb.kv.protocol.limits import SESSION_NONCE_BYTES_MAX
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.protocol.shard_map import (
     HOME,
     NODES_MAX,
@@ -52,7 +48,6 @@ from balsadb.kv.protocol.shard_map import (
     is_address,
     is_shard_name,
 )
-from balsadb.kv.protocol.wrappers import unwrap_once
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.libraries import Libraries
 from balsadb.kv.state.session_record import checksum_of
@@ -60,6 +55,10 @@ from balsadb.kv.state.shared import SharedState
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.pages import SEARCH_INDEX
 from balsadb.lua import Kept
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed, unknown_command
+from balsadb.protocol.limits import SESSION_NONCE_BYTES_MAX
+from balsadb.protocol.reply import OK, ErrorReply, Reply
+from balsadb.protocol.wrappers import ONCE, unwrap_once
 from balsadb.util.messagepack import Decoder
 
 SHARD: Final = b"RAFT.SHARD"

@@ -12,7 +12,13 @@ from balsadb.kv.apply.runners import (
 )
 from balsadb.kv.commands.config import CONFIG_SET, EVENTS
 from balsadb.kv.commands.sessions import run_once
-from balsadb.kv.protocol.errors import (
+from balsadb.kv.protocol.event_classes import FOLLOWED
+from balsadb.kv.search.write_limits import index_before_commit
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.removals import is_unchanged
+from balsadb.kv.state.session_record import checksum_of
+from balsadb.kv.store.overlay import exceeded_bytes
+from balsadb.protocol.errors import (
     BAD_TRANSACTION,
     CROSSES_SHARDS,
     LEFT_SLOT,
@@ -22,14 +28,8 @@ from balsadb.kv.protocol.errors import (
     reply_too_long,
     transaction_too_large,
 )
-from balsadb.kv.protocol.event_classes import FOLLOWED
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import Blocked, NullArray, Reply
-from balsadb.kv.search.write_limits import index_before_commit
-from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.removals import is_unchanged
-from balsadb.kv.state.session_record import checksum_of
-from balsadb.kv.store.overlay import exceeded_bytes
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import Blocked, NullArray, Reply
 
 
 def count_commands(header: list[bytes], available: int) -> int | None:

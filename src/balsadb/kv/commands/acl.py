@@ -13,10 +13,10 @@ from balsadb.kv.commands.crossing import begin_catalog_change, end_catalog_chang
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Handler
 from balsadb.kv.protocol.features import UNSHARED
-from balsadb.kv.protocol.glob import write_pattern
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.user import User
+from balsadb.protocol.glob import write_pattern
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply
 
 _server = Family("server", level=1)
 

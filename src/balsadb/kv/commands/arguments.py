@@ -5,10 +5,10 @@ from __future__ import annotations
 from math import ceil
 from typing import Final
 
-from balsadb.kv.protocol.errors import NOT_A_FLOAT, NOT_AN_INTEGER, CommandFailed, wrong_arity
-from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.scores import parse_score
+from balsadb.protocol.errors import NOT_A_FLOAT, NOT_AN_INTEGER, CommandFailed, wrong_arity
+from balsadb.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
+from balsadb.protocol.reply import ErrorReply
 
 _TIMEOUT_MAX: Final = 2**53
 _BAD_TIMEOUT: Final = ErrorReply(b"ERR timeout is not a float or out of range")

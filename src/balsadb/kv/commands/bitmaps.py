@@ -11,12 +11,12 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.string_edits import overwrite, string_of
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.limits import LOOKED_BYTES
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.string_writes import edit
 from balsadb.kv.store.edited_string import PIECE_BYTES, String, edited, part_of
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.limits import LOOKED_BYTES
+from balsadb.protocol.reply import ErrorReply, Reply
 
 _bitmap = Family("bitmap")
 

@@ -7,11 +7,11 @@ from typing import Final
 from balsadb.kv.commands.arguments import take_count, take_timeout_ms
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import NO_TYPE, STRING_TYPE, TYPES
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
 from balsadb.kv.protocol.features import UNSHARED
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.change_feed import Change
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.reply import ErrorReply, Reply
 
 _changes = Family("generic", level=UNSHARED)
 

@@ -10,18 +10,18 @@ from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.options import each_option
-from balsadb.kv.protocol.errors import (
-    INVALID_CURSOR,
-    PATTERN_TOO_LONG,
-    SYNTAX_ERROR,
-    CommandFailed,
-)
-from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scan_cursors import CURSOR_MAX
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.long_lists import release
+from balsadb.protocol.errors import (
+    INVALID_CURSOR,
+    PATTERN_TOO_LONG,
+    SYNTAX_ERROR,
+    CommandFailed,
+)
+from balsadb.protocol.glob import PATTERN_BYTES_MAX, Glob
 
 COUNT: Final = 10
 COUNT_MAX: Final = 1_024

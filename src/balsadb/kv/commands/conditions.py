@@ -9,11 +9,11 @@ import xxhash
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import delete
 from balsadb.kv.commands.needs import Need, Prefetch
-from balsadb.kv.protocol.errors import CommandFailed, wrong_arity
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.records import VALUE
+from balsadb.protocol.errors import CommandFailed, wrong_arity
+from balsadb.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.reply import ErrorReply, Reply
 
 _string = Family("string", level=4)
 

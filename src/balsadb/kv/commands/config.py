@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_command
 from balsadb.kv.protocol.event_classes import parse_classes
 from balsadb.kv.protocol.features import UNSHARED
-from balsadb.kv.protocol.reply import OK, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError
 from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, SETTING_LEVELS
 from balsadb.kv.state.derived_settings import configured, still_evicting
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.databases import DATABASES
+from balsadb.protocol.errors import SYNTAX_ERROR, unknown_command
+from balsadb.protocol.reply import OK, Reply
 
 CONFIG_SET: Final = b"CONFIG.SET"
 EVENTS: Final = b"notify-keyspace-events"

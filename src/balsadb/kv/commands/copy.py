@@ -13,14 +13,14 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.value_copies import copy_key
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import USES_NOT_COUNTED, unknown_subcommand, wrong_arity
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shallow_reads import shallow_record
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE
+from balsadb.protocol.errors import USES_NOT_COUNTED, unknown_subcommand, wrong_arity
+from balsadb.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import ErrorReply, Reply, Status
 
 _generic = Family("generic")
 

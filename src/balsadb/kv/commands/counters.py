@@ -7,11 +7,11 @@ from typing import Final
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.floats import ZERO, Infinite, add_floats, format_float, parse_float
 from balsadb.kv.commands.notifications import update_string
-from balsadb.kv.protocol.errors import DECREMENT_OVERFLOW, NOT_A_FLOAT, NOT_AN_INTEGER, OVER_BUDGET, OVERFLOW
-from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.records import VALUE
+from balsadb.protocol.errors import DECREMENT_OVERFLOW, NOT_A_FLOAT, NOT_AN_INTEGER, OVER_BUDGET, OVERFLOW
+from balsadb.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
+from balsadb.protocol.reply import ErrorReply, Reply
 
 _string = Family("string", level=1)
 

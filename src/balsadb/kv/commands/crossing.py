@@ -6,12 +6,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from balsadb.kv.protocol.errors import CROSSES_SHARDS, CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.shard_map import ShardMap
-from balsadb.kv.protocol.wrappers import unwrap_once
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.ownership import Ownership
+from balsadb.protocol.errors import CROSSES_SHARDS, CommandFailed
+from balsadb.protocol.reply import ErrorReply
+from balsadb.protocol.wrappers import unwrap_once
 
 _NOT_AT_HOME: Final = ErrorReply(
     b"ERR with shards, functions can't be changed by a script, or outside home by a transaction; "

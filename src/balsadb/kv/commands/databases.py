@@ -9,10 +9,10 @@ from balsadb.kv.commands.crossing import reach
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.value_copies import copy_key
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import CROSSES_SHARDS, SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.databases import DATABASES
+from balsadb.protocol.errors import CROSSES_SHARDS, SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 
 _generic = Family("generic")
 _server = Family("server", "keyspace")

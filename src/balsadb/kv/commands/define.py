@@ -8,8 +8,8 @@ from typing import Final
 
 from balsadb.kv.commands.needs import Prefetch
 from balsadb.kv.commands.spec import CATEGORIES, Command, Handler, Kind, Subcommand
-from balsadb.kv.protocol.command_slots import COMBINED
-from balsadb.kv.protocol.key_specs import KeySpec, parse_specs
+from balsadb.protocol.command_slots import COMBINED
+from balsadb.protocol.key_specs import KeySpec, parse_specs
 
 _CATEGORY: Final = {"sorted-set": "sortedset", "generic": "keyspace", "transactions": "transaction"}
 """Maps a command's `group` in COMMAND DOCS to its ACL category, where the two names differ."""

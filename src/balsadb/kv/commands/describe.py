@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from balsadb.kv.commands.routing import routing_tips
 from balsadb.kv.commands.spec import Command, Subcommand
-from balsadb.kv.protocol.key_specs import KeySpec
-from balsadb.kv.protocol.reply import MapReply, Reply, SetReply, Status
+from balsadb.protocol.key_specs import KeySpec
+from balsadb.protocol.reply import MapReply, Reply, SetReply, Status
 
 
 def describe(command: Command) -> Reply:

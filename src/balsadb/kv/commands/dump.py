@@ -10,9 +10,6 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.documents.document import Document
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, invalid_expire_time
-from balsadb.kv.protocol.numbers import INTEGER_MAX
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.rdb.content import Content, Entries, JsonText
 from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.loading import load_payload
@@ -20,6 +17,9 @@ from balsadb.kv.rdb.reader import BadPayloadError
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed, invalid_expire_time
+from balsadb.protocol.numbers import INTEGER_MAX
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 
 _generic = Family("generic")
 

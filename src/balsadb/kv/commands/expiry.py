@@ -10,12 +10,12 @@ from balsadb.kv.commands.needs import Headers, Summary
 from balsadb.kv.commands.notifications import notify_expiry
 from balsadb.kv.commands.set_options import SECOND_MS, parse_options, positive_deadline
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER, CommandFailed, invalid_expire_time
-from balsadb.kv.protocol.numbers import fits, integer
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shallow_reads import shallow_record
 from balsadb.kv.store.records import VALUE, deadline_of
+from balsadb.protocol.errors import NOT_AN_INTEGER, CommandFailed, invalid_expire_time
+from balsadb.protocol.numbers import fits, integer
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 
 _generic = Family("generic", level=1)
 

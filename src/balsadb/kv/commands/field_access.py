@@ -10,12 +10,12 @@ from balsadb.kv.commands.hashes import find, own, take_deadline, take_fields
 from balsadb.kv.commands.needs import Items
 from balsadb.kv.commands.set_options import EXPIRING
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, shown, wrong_arity
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH
 from balsadb.kv.types.hashes import Hash
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed, shown, wrong_arity
+from balsadb.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.reply import ErrorReply, Reply
 
 _hash = Family("hash", level=4)
 

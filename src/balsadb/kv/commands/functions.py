@@ -11,11 +11,7 @@ from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.scripting import COMPILING_STEPS, NOT_BUSY, Compiling, charge_caller, check_caller
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
-from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, shown
 from balsadb.kv.protocol.features import Features
-from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply, Status
 from balsadb.kv.rdb.payload import seal, unseal, write_string
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 from balsadb.kv.state.keyspace import Keyspace
@@ -23,6 +19,10 @@ from balsadb.kv.state.libraries import Libraries, libraries_full
 from balsadb.lua import Kept, Library, LuaSyntaxError
 from balsadb.lua.memory.garbage import COLLECTOR
 from balsadb.lua.runtime.limits import STEPS_MAX
+from balsadb.protocol.errors import PATTERN_TOO_LONG, shown
+from balsadb.protocol.glob import PATTERN_BYTES_MAX, Glob
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply, Status
 
 _functions = Family("scripting")
 

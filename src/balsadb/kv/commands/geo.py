@@ -10,8 +10,6 @@ from balsadb.kv.commands.arguments import take_integer, take_score
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.sorted_sets import find, store, zadd
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, shown
-from balsadb.kv.protocol.reply import ErrorReply, NullArray, Reply
 from balsadb.kv.protocol.scores import SCORE_BYTES
 from balsadb.kv.protocol.scores import score_of as score_in
 from balsadb.kv.state.keyspace import Keyspace
@@ -29,6 +27,8 @@ from balsadb.kv.types.geohash import (
 )
 from balsadb.kv.types.sorted_sets import SortedSet
 from balsadb.kv.types.sphere import distance
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed, shown
+from balsadb.protocol.reply import ErrorReply, NullArray, Reply
 
 _geo = Family("geo")
 

@@ -15,15 +15,15 @@ from balsadb.kv.commands.range_replies import Wrap, array, check_range, range_re
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.commands.set_options import SECOND_MS
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import NOT_A_FLOAT, OVERFLOW, CommandFailed, invalid_expire_time
-from balsadb.kv.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Pairs, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shallow_reads import count_items
 from balsadb.kv.store.pages import HASH, Collection
 from balsadb.kv.types.btree import Show, keys_of
 from balsadb.kv.types.hashes import Hash, field_deadline, field_value
 from balsadb.kv.types.long_lists import convert, release, total_length
+from balsadb.protocol.errors import NOT_A_FLOAT, OVERFLOW, CommandFailed, invalid_expire_time
+from balsadb.protocol.numbers import INTEGER_MAX, INTEGER_MIN, integer
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Pairs, Reply
 
 _hash = Family("hash")
 _NOT_AN_INTEGER: Final = ErrorReply(b"ERR hash value is not an integer")

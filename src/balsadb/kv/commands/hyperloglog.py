@@ -6,12 +6,12 @@ from typing import Final
 
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import update_string
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.numbers import INTEGER_MAX
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.records import VALUE, StringRecord
 from balsadb.kv.types.hyperloglog import REGISTERS, Union, add_all, count_of, estimate, is_sketch, sketch_of
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.numbers import INTEGER_MAX
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 
 _hyperloglog = Family("hyperloglog")
 _NO_SKETCH: Final = ErrorReply(b"WRONGTYPE Key is not a valid HyperLogLog string value.")

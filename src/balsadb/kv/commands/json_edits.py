@@ -12,9 +12,9 @@ from balsadb.kv.documents.document import Document
 from balsadb.kv.documents.paths import Path, parse_path
 from balsadb.kv.documents.selection import NUMBERS, Node
 from balsadb.kv.documents.text import encode
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.reply import ByProtocol, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.reply import ByProtocol, ErrorReply, Reply
 
 _json = json_family()
 

@@ -9,12 +9,12 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.documents.document import Document, collection_of, text_of, type_name
 from balsadb.kv.documents.paths import Path, parse_path
 from balsadb.kv.documents.selection import STEPS_MIN, Node
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, shown
 from balsadb.kv.protocol.event_classes import MODULE
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace, noted
 from balsadb.kv.store.pages import JSON
 from balsadb.kv.store.records import deadline_of
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed, shown
+from balsadb.protocol.reply import ErrorReply, Reply
 
 ROOT: Final = b"."
 NO_KEY: Final = ErrorReply(b"ERR could not perform this operation on a key that doesn't exist")

@@ -18,11 +18,11 @@ from balsadb.kv.documents.paths import Path, parse_path
 from balsadb.kv.documents.scratch import truncate
 from balsadb.kv.documents.selection import STEPS_MIN
 from balsadb.kv.documents.text import encode
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.reply import ByProtocol, ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import JSON, Collection
 from balsadb.kv.store.records import VALUE
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.reply import ByProtocol, ErrorReply, Reply, Status
 
 _json = json_family()
 

@@ -17,10 +17,10 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.documents.document import Document
 from balsadb.kv.documents.paths import Path, parse_path
 from balsadb.kv.documents.selection import NUMBERS, STEPS_MIN, Node
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, wrong_arity
 from balsadb.kv.protocol.event_classes import MODULE
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed, wrong_arity
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 
 _json = json_family()
 

@@ -21,16 +21,15 @@ from balsadb.kv.commands.collection_scans import (
 )
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.keys import type_of
-from balsadb.kv.protocol.batch import RUN_AS
-from balsadb.kv.protocol.command_slots import first_cursor
-from balsadb.kv.protocol.errors import PATTERN_TOO_LONG, CommandFailed
-from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob
-from balsadb.kv.protocol.hash_slots import SLOTS
-from balsadb.kv.protocol.reply import ErrorReply, Reply, Streamed
-from balsadb.kv.protocol.wrappers import run_as_database, unwrap_run_as, unwrap_slots
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.own_keys import last_key, slice_keys
 from balsadb.kv.types.btree import SLICE_BYTES
+from balsadb.protocol.command_slots import first_cursor
+from balsadb.protocol.errors import PATTERN_TOO_LONG, CommandFailed
+from balsadb.protocol.glob import PATTERN_BYTES_MAX, Glob
+from balsadb.protocol.hash_slots import SLOTS
+from balsadb.protocol.reply import ErrorReply, Reply, Streamed
+from balsadb.protocol.wrappers import RUN_AS, run_as_database, unwrap_run_as, unwrap_slots
 
 _generic = Family("generic", level=1)
 

@@ -7,12 +7,12 @@ from typing import Final
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.needs import Headers
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import NO_SUCH_KEY, OVER_BUDGET
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import TYPE_NAMES, Collection, Value
 from balsadb.kv.store.records import VALUE, Record, deadline_of
 from balsadb.kv.types.long_lists import SLICE_ITEMS
+from balsadb.protocol.errors import NO_SUCH_KEY, OVER_BUDGET
+from balsadb.protocol.reply import OK, ErrorReply, Reply, Status
 
 _generic = Family("generic", level=1)
 

@@ -12,11 +12,11 @@ from typing import Final
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.options import each_option
-from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.reply import ErrorReply, MapReply, Reply
 
 _string = Family("string")
 

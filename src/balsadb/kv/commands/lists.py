@@ -11,14 +11,14 @@ from balsadb.kv.commands.needs import ListEnd, Positions, Summary
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import NO_SUCH_KEY, NOT_A_READ, SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scattered_changes import change_elements
 from balsadb.kv.state.shallow_reads import count_items
 from balsadb.kv.store.pages import LIST
 from balsadb.kv.types.btree import Tree, looks_at, show_values
 from balsadb.kv.types.long_lists import SLICE_ITEMS, skip, total_length
+from balsadb.protocol.errors import NO_SUCH_KEY, NOT_A_READ, SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.reply import OK, ErrorReply, NullArray, Reply
 
 _list = Family("list")
 

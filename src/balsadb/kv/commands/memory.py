@@ -8,16 +8,16 @@ from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.needs import Shallow
 from balsadb.kv.commands.spec import Kind
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, unknown_subcommand, wrong_arity
 from balsadb.kv.protocol.features import UNSHARED
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.reply import Reply, Status
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shallow_reads import shallow_record
 from balsadb.kv.store.pages import UNKNOWN, Collection
 from balsadb.kv.store.records import VALUE
 from balsadb.kv.store.usage import ASSUMED_PAGE_BYTES, RECORD_BYTES
 from balsadb.kv.types.sizes import LEAVES_MAX, LEAVES_MIN, size_of
+from balsadb.protocol.errors import SYNTAX_ERROR, unknown_subcommand, wrong_arity
+from balsadb.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.reply import Reply, Status
 
 _server = Family("server")
 

@@ -11,12 +11,12 @@ from enum import IntEnum
 from typing import Final
 
 from balsadb.kv.commands.arguments import slice_bounds
-from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.scores import parse_score, score_prefix
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import LIST, SORTED_SET, Collection
 from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.hashes import has_deadlines
+from balsadb.protocol.numbers import integer
 
 _ARGUMENTS_MAX: Final = 8_192
 """The most arguments of one command for which pages are prefetched. The limit exists because looking for

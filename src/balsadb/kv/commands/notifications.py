@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.string_writes import update
 from balsadb.kv.store.records import Record
+from balsadb.protocol.reply import ErrorReply
 
 
 def notify_expiry(space: Keyspace, key: bytes, deadline: int, existed: bool = True) -> None:

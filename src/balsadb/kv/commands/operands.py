@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE
 from balsadb.kv.types.btree import ABSENT, Tree
 from balsadb.kv.types.long_lists import move, release, total_length
+from balsadb.protocol.errors import WRONG_TYPE, CommandFailed
 
 HELD_BYTES_MAX: Final = 256 * 1024
 """Limit on the total size of the input sets' root records that a command keeps referenced. Further inputs are

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.reply import ErrorReply
 
 OPTIONS_MAX: Final = 262_144
 """Maximum number of options in one command, counting repetitions; more are a syntax error. The limit exists

@@ -6,10 +6,10 @@ from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
-from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import parse_classes
-from balsadb.kv.protocol.reply import OK, ErrorReply, Publication, PublishCount, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.protocol.errors import SYNTAX_ERROR
+from balsadb.protocol.reply import OK, ErrorReply, Publication, PublishCount, Reply
 
 _pubsub = Family("pubsub")
 _local = Family("pubsub", level=1)

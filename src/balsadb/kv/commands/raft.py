@@ -11,12 +11,12 @@ from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER, unknown_command
 from balsadb.kv.protocol.features import UNSHARED
-from balsadb.kv.protocol.limits import DIGESTS_KEPT
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.protocol.errors import NOT_AN_INTEGER, unknown_command
+from balsadb.protocol.limits import DIGESTS_KEPT
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 
 _raft = Family("raft", level=1)
 

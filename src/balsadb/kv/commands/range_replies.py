@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from balsadb.kv.protocol.reply import MapReply, Pairs, Reply, SetReply, Streamed
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import pages_of
 from balsadb.kv.store.pages import ITEM_BYTES
 from balsadb.kv.store.store_view import StoreView
 from balsadb.kv.types.btree import Show, Tree
+from balsadb.protocol.reply import MapReply, Pairs, Reply, SetReply, Streamed
 
 type Wrap = Callable[[list[Any]], list[Reply] | SetReply | MapReply | Pairs]
 """A function that wraps a list of elements or pairs in a reply type: array, set, map or pairs."""

@@ -6,12 +6,12 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from balsadb.kv.commands.arguments import take_negatable
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.rng import Rng
 from balsadb.kv.store.pages import weight
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.reply import ErrorReply
 
 _COUNT_MAX: Final = 2**62 - 1
 _AT_ONCE_MAX: Final = 4_096

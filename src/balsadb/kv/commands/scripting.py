@@ -16,8 +16,19 @@ from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.needs import ScriptKeys
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
-from balsadb.kv.protocol.command_slots import NO_SLOT, slot_of, slot_of_keys
-from balsadb.kv.protocol.errors import (
+from balsadb.kv.search.write_limits import index_before_commit
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.scripts import Scripts
+from balsadb.kv.store.overlay import COLLECTION_BYTES, STRING_BYTES, OverlayStore, exceeded_bytes
+from balsadb.kv.store.work_meter import COMMAND_UNITS
+from balsadb.lua.execution import Program, ScriptError
+from balsadb.lua.memory.garbage import COLLECTOR
+from balsadb.lua.memory.heap import Heap
+from balsadb.lua.runtime.failure import LuaSyntaxError
+from balsadb.lua.runtime.host import Forms, Host
+from balsadb.lua.runtime.limits import ITEM_STEPS, SOURCE_STEPS, STEPS_MAX, UNLIMITED_MEMORY
+from balsadb.protocol.command_slots import NO_SLOT, slot_of, slot_of_keys
+from balsadb.protocol.errors import (
     LEFT_SLOT,
     NOT_IN_SCRIPT,
     OVER_BUDGET,
@@ -25,9 +36,9 @@ from balsadb.kv.protocol.errors import (
     script_too_large,
     wrong_arity,
 )
-from balsadb.kv.protocol.key_specs import KeySpec
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import (
+from balsadb.protocol.key_specs import KeySpec
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import (
     OK,
     Blocked,
     ByProtocol,
@@ -42,17 +53,6 @@ from balsadb.kv.protocol.reply import (
     Status,
     Verbatim,
 )
-from balsadb.kv.search.write_limits import index_before_commit
-from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.scripts import Scripts
-from balsadb.kv.store.overlay import COLLECTION_BYTES, STRING_BYTES, OverlayStore, exceeded_bytes
-from balsadb.kv.store.work_meter import COMMAND_UNITS
-from balsadb.lua.execution import Program, ScriptError
-from balsadb.lua.memory.garbage import COLLECTOR
-from balsadb.lua.memory.heap import Heap
-from balsadb.lua.runtime.failure import LuaSyntaxError
-from balsadb.lua.runtime.host import Forms, Host
-from balsadb.lua.runtime.limits import ITEM_STEPS, SOURCE_STEPS, STEPS_MAX, UNLIMITED_MEMORY
 
 _scripting = Family("scripting")
 

@@ -11,8 +11,6 @@ from msgspec.structs import replace
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.spec import Handler
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import NO_KEY_PERMISSION, SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, SetReply
 from balsadb.kv.search import catalog
 from balsadb.kv.search.aggregation.cursors import delete_cursor, read_cursor
 from balsadb.kv.search.aggregation.pipeline import Aggregation
@@ -27,6 +25,8 @@ from balsadb.kv.search.upkeep import backfill, keys_from, stored_document, updat
 from balsadb.kv.search.words.tokenizers import UNICODE
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.steps import Step
+from balsadb.protocol.errors import NO_KEY_PERMISSION, SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.reply import OK, ErrorReply, Reply, SetReply
 
 _search = Family("search", level=5)
 

@@ -7,7 +7,10 @@ from typing import Final
 
 from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.protocol.batch import EXEC
-from balsadb.kv.protocol.errors import (
+from balsadb.kv.state.keyspace import Keyspace
+from balsadb.kv.state.session_record import CommandRecord, checksum_of
+from balsadb.kv.state.sessions import Session
+from balsadb.protocol.errors import (
     BAD_NONCE,
     BAD_SEQUENCE,
     BAD_TTL,
@@ -17,18 +20,15 @@ from balsadb.kv.protocol.errors import (
     unknown_subcommand,
     wrong_arity,
 )
-from balsadb.kv.protocol.limits import (
+from balsadb.protocol.limits import (
     NAME_BYTES_MAX,
     SESSION_NONCE_BYTES_MAX,
     SESSION_TTL_MS_MAX,
     SESSION_TTL_MS_MIN,
 )
-from balsadb.kv.protocol.numbers import integer, sequence_number
-from balsadb.kv.protocol.reply import OK, Blocked, ErrorReply, Reply, Status
-from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS, is_once, unwrap_once
-from balsadb.kv.state.keyspace import Keyspace
-from balsadb.kv.state.session_record import CommandRecord, checksum_of
-from balsadb.kv.state.sessions import Session
+from balsadb.protocol.numbers import integer, sequence_number
+from balsadb.protocol.reply import OK, Blocked, ErrorReply, Reply, Status
+from balsadb.protocol.wrappers import HEADER_ARGUMENTS, is_once, unwrap_once
 
 _sessions = Family("sessions", level=1)
 

@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsadb.kv.commands.conditions import CONDITIONS
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, invalid_expire_time
 from balsadb.kv.protocol.features import features_at
-from balsadb.kv.protocol.numbers import INTEGER_MAX, integer
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, invalid_expire_time
+from balsadb.protocol.numbers import INTEGER_MAX, integer
+from balsadb.protocol.reply import ErrorReply
 
 SECOND_MS: Final = 1_000
 _OPTION_BYTES_MAX: Final = 8

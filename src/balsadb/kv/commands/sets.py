@@ -14,14 +14,14 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.range_replies import check_range, range_reply
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply, Reply, SetReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scattered_changes import change_elements
 from balsadb.kv.state.shallow_reads import count_items
 from balsadb.kv.store.pages import SET
 from balsadb.kv.types.btree import ABSENT, Tree, keys_of, looks_at, show_keys
 from balsadb.kv.types.long_lists import convert, release, sort, total_length
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.reply import ErrorReply, Reply, SetReply
 
 _set = Family("set")
 

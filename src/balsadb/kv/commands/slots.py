@@ -16,10 +16,10 @@ from balsadb.kv.commands import key_scans, scripting
 from balsadb.kv.commands.databases import flush_shard, flushdb
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.spec import Handler
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, wrong_arity
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.own_keys import count_keys
+from balsadb.protocol.errors import SYNTAX_ERROR, wrong_arity
+from balsadb.protocol.reply import ErrorReply, Reply
 
 _generic = Family("generic", level=5)
 

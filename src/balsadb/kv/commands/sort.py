@@ -12,8 +12,6 @@ from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.notifications import notify_stored
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH, LIST, SET, SORTED_SET, Collection
@@ -22,6 +20,8 @@ from balsadb.kv.types.btree import Tree
 from balsadb.kv.types.hashes import Hash
 from balsadb.kv.types.long_lists import convert, derive, release, skip, sort, total_length
 from balsadb.kv.types.sorted_sets import SortedSet, show_names
+from balsadb.protocol.errors import WRONG_TYPE, CommandFailed
+from balsadb.protocol.reply import ErrorReply, Reply
 
 _sorting = Family("generic", "dangerous")
 

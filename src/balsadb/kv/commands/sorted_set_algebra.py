@@ -13,13 +13,13 @@ from balsadb.kv.commands.operands import Operand, Union, find_operands, without
 from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.sets import take_limit
 from balsadb.kv.commands.sorted_sets import reply_scored, store
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import SET, SORTED_SET
 from balsadb.kv.types.btree import ABSENT
 from balsadb.kv.types.long_lists import convert, derive, release, sort
 from balsadb.kv.types.sorted_sets import BY_MEMBER, BY_SCORE
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.reply import ErrorReply, Reply
 
 _zset = Family("sorted-set")
 

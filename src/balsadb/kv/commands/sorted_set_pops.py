@@ -9,10 +9,10 @@ from balsadb.kv.commands.arguments import take_count, take_timeout
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.lists import take_mpop
 from balsadb.kv.commands.sorted_sets import cut_out, find
-from balsadb.kv.protocol.errors import SYNTAX_ERROR
-from balsadb.kv.protocol.reply import NullArray, Pairs, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.long_lists import convert
+from balsadb.protocol.errors import SYNTAX_ERROR
+from balsadb.protocol.reply import NullArray, Pairs, Reply
 
 _zset = Family("sorted-set")
 

@@ -12,14 +12,14 @@ from balsadb.kv.commands.options import each_option
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.commands.sorted_sets import cut_out, find, own, reply_scored, store
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply, Pairs, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scattered_changes import change_elements
 from balsadb.kv.store.pages import SORTED_SET
 from balsadb.kv.types.btree import show_keys
 from balsadb.kv.types.long_lists import total_length
 from balsadb.kv.types.sorted_sets import TREES, SortedSet, show_names, show_scored
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.reply import ErrorReply, Pairs, Reply
 
 _zset = Family("sorted-set")
 

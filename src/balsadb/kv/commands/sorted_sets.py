@@ -13,8 +13,6 @@ from balsadb.kv.commands.needs import Items, Members, Summary
 from balsadb.kv.commands.notifications import notify_stored
 from balsadb.kv.commands.sampling import draw, take_drawing
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import OVER_BUDGET, SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply, NullArray, Pairs, Reply
 from balsadb.kv.protocol.scores import SCORE_BYTES, parse_score
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scattered_changes import change_elements
@@ -23,6 +21,8 @@ from balsadb.kv.store.pages import SORTED_SET, Collection
 from balsadb.kv.types.btree import keys_of
 from balsadb.kv.types.long_lists import convert, derive, release, total_length
 from balsadb.kv.types.sorted_sets import TREES, SortedSet
+from balsadb.protocol.errors import OVER_BUDGET, SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.reply import ErrorReply, NullArray, Pairs, Reply
 from balsadb.util.doubles import shortest
 
 _zset = Family("sorted-set")

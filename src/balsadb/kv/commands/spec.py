@@ -8,9 +8,9 @@ from enum import IntEnum
 from typing import Final
 
 from balsadb.kv.commands.needs import Prefetch
-from balsadb.kv.protocol.key_specs import KeySpec
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.protocol.key_specs import KeySpec
+from balsadb.protocol.reply import Reply
 
 type Handler = Callable[[Keyspace, list[bytes]], Reply]
 """A function that runs one command whose arity has been checked. It makes all its changes or none (rule S4).

@@ -8,13 +8,13 @@ from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.streams import find, own, take_ids
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.long_lists import derive, release, total_length
 from balsadb.kv.types.stream_references import KEEPREF, POLICIES, let_go
 from balsadb.kv.types.streams import Stream
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.reply import ErrorReply, Reply
 
 _stream = Family("stream", level=4)
 

@@ -12,8 +12,6 @@ from balsadb.kv.commands.stream_reading import no_group, pending_bytes, see_cons
 from balsadb.kv.commands.streams import find, own, take_id, take_ids, take_interval
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, shown
-from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
 from balsadb.kv.types.btree import ABSENT
@@ -27,6 +25,8 @@ from balsadb.kv.types.streams import (
     parse_id,
     show_id,
 )
+from balsadb.protocol.errors import SYNTAX_ERROR, shown
+from balsadb.protocol.reply import OK, ErrorReply, NullArray, Reply
 
 _stream = Family("stream")
 

@@ -10,8 +10,6 @@ from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.streams import find, show_stored
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
-from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR
-from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.long_lists import release
 from balsadb.kv.types.streams import (
@@ -23,6 +21,8 @@ from balsadb.kv.types.streams import (
     Stream,
     show_id,
 )
+from balsadb.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR
+from balsadb.protocol.reply import ErrorReply, MapReply, Reply
 
 _stream = Family("stream")
 

@@ -8,10 +8,6 @@ from balsadb.kv.commands.arguments import take_integer, take_timeout_ms
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.streams import find, own, show_entries, take_id
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, too_large
-from balsadb.kv.protocol.limits import CONSUMER_BYTES_MAX
-from balsadb.kv.protocol.numbers import INTEGER_MAX
-from balsadb.kv.protocol.reply import ErrorReply, KeyedReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import weight
 from balsadb.kv.types.btree import ABSENT
@@ -27,6 +23,10 @@ from balsadb.kv.types.streams import (
     previous_id,
     show_id,
 )
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed, too_large
+from balsadb.protocol.limits import CONSUMER_BYTES_MAX
+from balsadb.protocol.numbers import INTEGER_MAX
+from balsadb.protocol.reply import ErrorReply, KeyedReply, NullArray, Reply
 
 _stream = Family("stream")
 

@@ -10,9 +10,7 @@ from balsadb.kv.commands.needs import Summary
 from balsadb.kv.commands.options import OPTIONS_MAX, each_option
 from balsadb.kv.commands.range_replies import array, check_range, range_reply
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, wrong_arity
 from balsadb.kv.protocol.features import Features
-from balsadb.kv.protocol.reply import OK, ErrorReply, NullArray, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shallow_reads import count_items
 from balsadb.kv.store.pages import STREAM, Collection
@@ -34,6 +32,8 @@ from balsadb.kv.types.streams import (
     show_id,
     split_id,
 )
+from balsadb.protocol.errors import NO_SUCH_KEY, SYNTAX_ERROR, CommandFailed, wrong_arity
+from balsadb.protocol.reply import OK, ErrorReply, NullArray, Reply
 
 _stream = Family("stream")
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.string_writes import edit
 from balsadb.kv.store.edited_string import EditedString, String, edited
 from balsadb.kv.store.records import VALUE, Record
 from balsadb.kv.store.work_meter import UNIT_BYTES
+from balsadb.protocol.errors import WRONG_TYPE, CommandFailed
+from balsadb.protocol.reply import ErrorReply
 
 _COPIED_BYTES: Final = 1024 * 1024
 """Longer data is written in parts of this size, between which the command can be suspended."""

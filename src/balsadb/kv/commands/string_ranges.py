@@ -6,11 +6,11 @@ from typing import Final
 
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.string_edits import overwrite, string_of
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER, VALUE_TOO_LONG
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.long_strings import copy_part
+from balsadb.protocol.errors import NOT_AN_INTEGER, VALUE_TOO_LONG
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import ErrorReply, Reply
 
 _string = Family("string", level=1)
 

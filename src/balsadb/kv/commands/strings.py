@@ -12,12 +12,12 @@ from balsadb.kv.commands.notifications import notify_expiry
 from balsadb.kv.commands.set_options import parse_options
 from balsadb.kv.commands.string_edits import overwrite, string_of
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, VALUE_TOO_LONG, WRONG_TYPE, CommandFailed, wrong_arity
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.string_writes import update, write_all
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE, Record
+from balsadb.protocol.errors import SYNTAX_ERROR, VALUE_TOO_LONG, WRONG_TYPE, CommandFailed, wrong_arity
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 
 _string = Family("string", level=1)
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsadb.kv.commands.spec import Subcommand
-from balsadb.kv.protocol.errors import CommandFailed, unknown_subcommand, wrong_arity
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.reply import Reply, Status
+from balsadb.protocol.errors import CommandFailed, unknown_subcommand, wrong_arity
+from balsadb.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.reply import Reply, Status
 
 
 def subcommand_of(argv: list[bytes], subcommands: Sequence[Subcommand]) -> bytes:

@@ -57,10 +57,10 @@ from balsadb.kv.commands import (
 from balsadb.kv.commands import copy as copying
 from balsadb.kv.commands import sort as sorting
 from balsadb.kv.commands.spec import Command, Handler, Kind, Subcommand
-from balsadb.kv.protocol.errors import unknown_command, wrong_arity
 from balsadb.kv.protocol.features import UNSHARED
-from balsadb.kv.protocol.key_specs import KeySpec
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.errors import unknown_command, wrong_arity
+from balsadb.protocol.key_specs import KeySpec
+from balsadb.protocol.limits import NAME_BYTES_MAX
 
 __all__ = [
     "COMMANDS",

@@ -12,8 +12,8 @@ from typing import Final
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.needs import Headers
 from balsadb.kv.commands.spec import Kind
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.protocol.reply import Reply
 
 _transactions = Family("transactions", level=1)
 

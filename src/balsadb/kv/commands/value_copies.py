@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import CommandFailed, damaged_key
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.page_ownership import check_key
 from balsadb.kv.store.key_encoding import page_name
@@ -14,6 +12,8 @@ from balsadb.kv.store.records import VALUE, deadline_of
 from balsadb.kv.store.shared_ids import fits, may_share
 from balsadb.kv.store.work_meter import UNIT_BYTES
 from balsadb.kv.types.long_lists import release
+from balsadb.protocol.errors import CommandFailed, damaged_key
+from balsadb.protocol.reply import ErrorReply
 
 _PAGE_UNITS: Final = 8
 """Units of work for reading or copying a page."""

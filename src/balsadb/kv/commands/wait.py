@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.arguments import NOT_POSITIVE, take_count, take_integer, take_timeout_ms
-from balsadb.kv.protocol.errors import CommandFailed, wrong_arity
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.errors import CommandFailed, wrong_arity
+from balsadb.protocol.reply import ErrorReply
 
 NODES_MAX: Final = 2**31 - 1
 _BAD_LOCAL: Final = ErrorReply(b"ERR value is out of range, must be between 0 and 1")

@@ -11,9 +11,9 @@ from balsadb.kv.documents.paths import Path
 from balsadb.kv.documents.scratch import Scratch
 from balsadb.kv.documents.selection import STEPS_MIN, Node, Selection
 from balsadb.kv.documents.text import WINDOW_BYTES, Codec, too_long, too_many
-from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.pages import JSON, Collection, Leaf, make_leaf
+from balsadb.protocol.errors import CommandFailed
 
 _LOOKED_BYTES: Final = 512
 """Decoding this much text counts towards a script's step limit like reading one item."""

@@ -11,8 +11,8 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 import msgspec
 
-from balsadb.kv.protocol.errors import CommandFailed, shown
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.errors import CommandFailed, shown
+from balsadb.protocol.reply import ErrorReply
 
 PATH_BYTES_MAX: Final = 8 * 1024
 _NESTING_MAX: Final = 32

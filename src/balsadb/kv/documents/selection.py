@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from balsadb.kv.documents.paths import Condition, Path, Selector, Wildcard
 from balsadb.kv.documents.scratch import Scratch, truncate
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.database_view import RecordSpace
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.reply import ErrorReply
 
 STEPS_MIN: Final = 1_000_000
 STEPS_A_BYTE: Final = 16

@@ -14,9 +14,9 @@ import msgspec
 
 from balsadb.kv.documents.joining import enclose
 from balsadb.kv.documents.scratch import Scratch
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.reply import ErrorReply
 
 DEPTH_MAX: Final = 128
 """How deep arrays and objects may be nested."""

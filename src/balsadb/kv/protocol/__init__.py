@@ -1,1 +1,1 @@
-"""What nodes and clients agree on: replies, errors, limits, feature levels and the format of a batch."""
+"""What the nodes agree on: feature levels, the format of a batch, settings and the shard map."""

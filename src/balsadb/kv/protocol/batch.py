@@ -35,14 +35,8 @@ log entry. The origin's batches that are still in flight have numbers within thi
 and can't overtake the commands that did not run (rule S5)."""
 EXEC: Final = b"EXEC"
 """The command name in the header that precedes a transaction's commands in a batch."""
-ONCE: Final = b"ONCE"
-"""The name of the command that wraps another command to run it exactly once in a session."""
 ONCE_EXEC: Final = b"ONCE.EXEC"
 """The command name in the header of a transaction that runs exactly once in a session."""
-RUN_AS: Final = b"ACL.AS"
-"""The internal command that wraps a read by a user other than `default`, or outside database 0: `ACL.AS name
-born database command [argument ...]`, where `born` is the log index at which the user was created. It never
-appears in the log."""
 
 
 _ENCODER: Final = msgspec.msgpack.Encoder()

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.limits import BEFORE_LEVEL_8, CURRENT, LEGACY
+from balsadb.protocol.limits import BEFORE_LEVEL_8, CURRENT, LEGACY
 
 NEWEST: Final = 8
 """The highest level that this version supports."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, assert_never
 
-from balsadb.kv.protocol.reply import (
+from balsadb.protocol.reply import (
     Blocked,
     ByProtocol,
     ErrorReply,

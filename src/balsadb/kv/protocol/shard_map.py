@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from balsadb.kv.protocol.hash_slots import SLOTS
+from balsadb.protocol.hash_slots import SLOTS
 from balsadb.util.messagepack import Decoder
 
 HOME: Final = "home"

@@ -13,10 +13,10 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from balsadb.kv.documents.text import DEPTH_MAX, TOO_DEEP, encode, too_long
-from balsadb.kv.protocol.errors import CommandFailed, too_many_items
 from balsadb.kv.rdb import typed_arrays
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
+from balsadb.protocol.errors import CommandFailed, too_many_items
 
 _UNSIGNED, _NEGATIVE, _BYTES, _TEXT, _ARRAY, _MAP, _TAG, _SIMPLE = range(8)
 """The major types, which are the upper three bits of an item's first byte."""

@@ -6,9 +6,6 @@ import math
 from collections.abc import Callable
 from typing import Any, Final
 
-from balsadb.kv.protocol.errors import CommandFailed, too_many_items
-from balsadb.kv.protocol.limits import CURRENT, VALUE_BYTES_MAX, Limits
-from balsadb.kv.protocol.numbers import INTEGER_MAX, integer
 from balsadb.kv.rdb import templates
 from balsadb.kv.rdb.content import (
     UNTOLD,
@@ -29,6 +26,9 @@ from balsadb.kv.store.pages import LIST, SET
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import derive, has_duplicates, release, sort
 from balsadb.kv.types.streams import FIRST, Entry, make_id, split_id
+from balsadb.protocol.errors import CommandFailed, too_many_items
+from balsadb.protocol.limits import CURRENT, VALUE_BYTES_MAX, Limits
+from balsadb.protocol.numbers import INTEGER_MAX, integer
 
 DEADLINE_MAX: Final = 2**46 - 1
 """The latest expiry time of a hash field, because Redis stores that time in 46 bits."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.limits import VALUE_BYTES_MAX
 from balsadb.kv.rdb import cbor
 from balsadb.kv.rdb.payload import write_length
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
+from balsadb.protocol.limits import VALUE_BYTES_MAX
 
 KEY_METADATA: Final = 243
 """The RDB opcode, since Redis 8.6, for module metadata of a key. It comes before the key's type byte."""

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.limits import LEGACY
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.limits import LEGACY
 
 _LEGACY_ELEMENTS_MAX: Final = 3 * LEGACY.items
 """Maximum number of elements in one listpack or ziplist below feature level 4. The factor is 3 because a hash

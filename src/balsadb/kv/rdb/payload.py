@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import NEWEST, features_at
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.reply import ErrorReply
 
 VERSION_MAX: Final = 15
 """The RDB version of Redis 8.10, the newest that is read. Like Redis, RESTORE refuses later versions."""

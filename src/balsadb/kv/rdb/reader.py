@@ -9,8 +9,8 @@ import struct
 from typing import Final
 
 from balsadb.kv.protocol.features import NEWEST, features_at
-from balsadb.kv.protocol.limits import LEGACY, Limits
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
+from balsadb.protocol.limits import LEGACY, Limits
 
 UNLIMITED: Final = 2**62
 """Disables a limit of `Reader`. The limits protect a node in RESTORE; import and export need none."""

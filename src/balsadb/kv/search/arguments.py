@@ -5,11 +5,11 @@ from __future__ import annotations
 from math import isfinite
 from typing import Final
 
-from balsadb.kv.protocol.errors import CommandFailed, shown
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.scores import parse_score
+from balsadb.protocol.errors import CommandFailed, shown
+from balsadb.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import ErrorReply
 
 ARGUMENTS_MAX: Final = 65_536
 """The most arguments of a search command. Parsing them can't be suspended."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.reply import ByProtocol, MapReply, Reply
 from balsadb.kv.search.content import number_text
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.results import named_fields
@@ -13,6 +12,7 @@ from balsadb.kv.search.text import STOP_WORDS
 from balsadb.kv.search.vector_format import HNSW
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH
+from balsadb.protocol.reply import ByProtocol, MapReply, Reply
 
 _BY_POSITION: Final = [
     "index_name",

@@ -8,7 +8,6 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from balsadb.kv.documents.scratch import Scratch, truncate
-from balsadb.kv.protocol.reply import ByProtocol, MapReply, Reply, Status
 from balsadb.kv.search.arguments import Arguments, search_error
 from balsadb.kv.search.conditions import EVERYTHING, AllOf, Condition, Terms
 from balsadb.kv.search.content import content_of, number_text, source_of
@@ -25,6 +24,7 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.key_encoding import end_of
 from balsadb.kv.store.pages import HASH
 from balsadb.kv.types.long_lists import skip
+from balsadb.protocol.reply import ByProtocol, MapReply, Reply, Status
 
 RESULTS_MAX: Final = 1_000_000
 """The limit on LIMIT's offset plus its count."""

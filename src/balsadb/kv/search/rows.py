@@ -11,8 +11,6 @@ from balsadb.kv.documents.document import Document, text_of
 from balsadb.kv.documents.paths import parse_path
 from balsadb.kv.documents.selection import NUMBERS
 from balsadb.kv.documents.text import encode
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
 from balsadb.kv.protocol.scores import parse_score, score_prefix
 from balsadb.kv.search.index import Index
 from balsadb.kv.search.schema import (
@@ -47,6 +45,8 @@ from balsadb.kv.store.pages import HASH, Collection
 from balsadb.kv.types.geohash import score_of
 from balsadb.kv.types.hashes import Hash, has_deadlines
 from balsadb.kv.types.long_lists import convert
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.limits import SHOWN_BYTES_MAX
 
 TERMS_MAX: Final = 65_536
 TERM_BYTES_MAX: Final = 1024 * 1024

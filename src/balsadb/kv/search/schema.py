@@ -9,12 +9,12 @@ import msgspec
 from msgspec.structs import replace
 
 from balsadb.kv.documents.paths import CACHED_BYTES_MAX, parse_path
-from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.search.arguments import Arguments, search_error, unsupported
 from balsadb.kv.search.text import STOP_WORDS, lowered
 from balsadb.kv.search.vector_format import VectorFormat, parse_vector_format
 from balsadb.kv.store.pages import HASH, JSON
+from balsadb.protocol.limits import KEY_BYTES_MAX
 
 TAG: Final = b"TAG"
 NUMERIC: Final = b"NUMERIC"

@@ -6,8 +6,6 @@ import re
 from math import isfinite
 from typing import Final
 
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.scores import parse_score, score_prefix
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.conditions import AnyOf, Condition, Terms
@@ -17,6 +15,8 @@ from balsadb.kv.search.terms import FIELD_BYTES, TAG_END, missing, normal_tag, p
 from balsadb.kv.search.text import unescaped
 from balsadb.kv.store.key_encoding import Range, end_of
 from balsadb.kv.types.geohash import METERS, Area, place_of
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.reply import ErrorReply
 
 WILDCARD: Final = re.compile(rb"w'")
 NO_WILDCARDS: Final = b"wildcard patterns are not supported here"

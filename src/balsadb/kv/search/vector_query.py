@@ -6,7 +6,6 @@ import re
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.search.arguments import search_error, unsupported
 from balsadb.kv.search.conditions import Source
@@ -19,6 +18,7 @@ from balsadb.kv.search.terms import Row
 from balsadb.kv.search.value_query import field_number
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.numbers import integer
 
 if TYPE_CHECKING:
     from balsadb.kv.search.vectors.search import Neighbourhood, VectorSearch

@@ -19,7 +19,6 @@ from collections.abc import Iterator, Sequence
 from itertools import islice, product
 from typing import Final
 
-from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.search.conditions import NOTHING, AllOf, AnyOf, Condition, Terms
 from balsadb.kv.search.expansion import DISTANCE_MAX, FUZZY_BYTES_MAX, Expansion
 from balsadb.kv.search.index import Index
@@ -41,6 +40,7 @@ from balsadb.kv.search.text_conditions import (
 from balsadb.kv.search.value_query import NO_EMPTY
 from balsadb.kv.search.words.tokenizers import ASCII, decoded, paired_characters
 from balsadb.kv.state.keyspace import Keyspace
+from balsadb.protocol.errors import CommandFailed
 
 SUFFIX: Final = re.compile(rb"\*(?=[\w\x80-\xff\\$])")
 OPTIONAL_WORDS_MAX: Final = 3

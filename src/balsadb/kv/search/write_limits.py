@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.search.catalog import definitions
 from balsadb.kv.search.schema import Schema
 from balsadb.kv.search.upkeep import stored_document, update_indexes
@@ -17,6 +16,7 @@ from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scattered_changes import FEW_ELEMENTS, change_or_discard
 from balsadb.kv.store.key_encoding import generation_of
 from balsadb.kv.store.pages import SEARCH_INDEX, UNKNOWN
+from balsadb.protocol.reply import Reply
 
 _SMALL_BYTES: Final = 2 * FEW_ELEMENTS
 """Documents of this total size have few terms, each of which takes a byte and a separator."""

@@ -8,9 +8,9 @@ from typing import Final
 
 import msgspec
 
-from balsadb.kv.protocol.limits import DIGESTS_KEPT
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.limits import DIGESTS_KEPT
+from balsadb.protocol.reply import Reply
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _CHUNK_BYTES: Final = 64 * 1024

@@ -14,18 +14,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from balsadb.errors import InvariantError
-from balsadb.kv.protocol.errors import (
-    DISKS_FULL,
-    KEY_TOO_LONG,
-    OUT_OF_MEMORY,
-    OVER_BUDGET,
-    VALUE_TOO_LONG,
-    WRONG_TYPE,
-    CommandFailed,
-)
 from balsadb.kv.protocol.event_classes import FOLLOWED, GENERIC, KEYEVENT, KEYSPACE, NEW
-from balsadb.kv.protocol.limits import KEY_BYTES_MAX, LONG_ROOT_BYTES
-from balsadb.kv.protocol.reply import Blocked, ErrorReply, Publication, Reply
 from balsadb.kv.state import checksum
 from balsadb.kv.state.expiry_entries import add_expiry_entry, drop_expiry_entry, end_ttl
 from balsadb.kv.state.observations import Observations
@@ -49,6 +38,17 @@ from balsadb.kv.store.records import INDEX, POSITION, VALUE, Record, StringRecor
 from balsadb.kv.store.shared_ids import may_share
 from balsadb.kv.store.stubs import StringStub, stub_of
 from balsadb.kv.types.hashes import Hash, has_deadlines
+from balsadb.protocol.errors import (
+    DISKS_FULL,
+    KEY_TOO_LONG,
+    OUT_OF_MEMORY,
+    OVER_BUDGET,
+    VALUE_TOO_LONG,
+    WRONG_TYPE,
+    CommandFailed,
+)
+from balsadb.protocol.limits import KEY_BYTES_MAX, LONG_ROOT_BYTES
+from balsadb.protocol.reply import Blocked, ErrorReply, Publication, Reply
 from balsadb.util import crc32c
 
 if TYPE_CHECKING:

@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.limits import LIBRARIES_MAX
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.scripts import COMPILED_LINES_MAX
 from balsadb.lua import Host, Kept, Library
 from balsadb.lua.execution import Program
 from balsadb.lua.functions import split_library
 from balsadb.lua.runtime.limits import STEPS_MAX
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.limits import LIBRARIES_MAX
+from balsadb.protocol.reply import ErrorReply
 
 _FUNCTION_BYTES: Final = 32
 """Bytes that a function counts towards `Limits.libraries_bytes`, besides its name and description."""

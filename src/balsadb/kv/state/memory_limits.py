@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.kv.protocol.setting_types import Choice, Number, Setting
 from balsadb.kv.store.databases import DATABASES, Databases
+from balsadb.protocol.hash_slots import SLOTS
 
 LIMIT: Final = b"maxmemory"
 POLICY: Final = b"maxmemory-policy"

@@ -8,10 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from balsadb.kv.protocol.batch import ONCE, RUN_AS
-from balsadb.kv.protocol.reply import Publication
-from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS, inner_name
 from balsadb.kv.state.faults import Fault
+from balsadb.protocol.reply import Publication
+from balsadb.protocol.wrappers import HEADER_ARGUMENTS, ONCE, RUN_AS, inner_name
 
 UNOWNED: Final = -1
 """Used in place of a command's position for a change that active expiry made."""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import FENCED
-from balsadb.kv.protocol.hash_slots import key_slot
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.shard_map import HOME_KEY, Shard, ShardMap, encode_map
 from balsadb.kv.store.databases import DATABASES
+from balsadb.protocol.errors import FENCED
+from balsadb.protocol.hash_slots import key_slot
+from balsadb.protocol.reply import ErrorReply
 
 type Crossings = dict[tuple[bytes, int, int], int]
 """For a command's name and two databases, the log time at which it last used both."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from balsadb.kv.protocol.errors import CommandFailed, damaged_key
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.database_view import RecordSpace
 from balsadb.kv.store.key_encoding import (
@@ -20,6 +19,7 @@ from balsadb.kv.store.key_encoding import (
 )
 from balsadb.kv.store.pages import STREAM, Branch, Collection
 from balsadb.kv.store.shared_ids import EXCLUSIVE, DamagedTree, fits, may_share
+from balsadb.protocol.errors import CommandFailed, damaged_key
 
 _SLICE_RECORDS: Final = 256
 

@@ -30,9 +30,9 @@ import hashlib
 from collections import OrderedDict
 from typing import Final
 
-from balsadb.kv.protocol.command_slots import CURSOR_SLOT_SHIFT, SLOT_CURSOR, first_cursor, slot_of_cursor
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.command_slots import CURSOR_SLOT_SHIFT, SLOT_CURSOR, first_cursor, slot_of_cursor
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.reply import ErrorReply
 
 CURSORS_MAX: Final = 65_536
 """Number of cursors of unfinished scans that a node remembers. The oldest are evicted."""

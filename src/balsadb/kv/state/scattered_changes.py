@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.kv.protocol.errors import OVER_BUDGET, CommandFailed, command_too_large
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.overlay import exceeded_bytes
 from balsadb.kv.store.pages import Collection
+from balsadb.protocol.errors import OVER_BUDGET, CommandFailed, command_too_large
 
 FEW_ELEMENTS: Final = 16_384
 """The pages of this many elements fit `Limits.buffered_bytes`."""

@@ -11,12 +11,12 @@ from collections.abc import Sequence
 from hashlib import sha1
 from typing import Final
 
-from balsadb.kv.protocol.errors import NOT_IN_SCRIPT, CommandFailed
-from balsadb.kv.protocol.limits import CURRENT, LEGACY, SCRIPTS_MAX
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.lua.runtime.host import Host
 from balsadb.lua.runtime.limits import STEPS_MAX
 from balsadb.lua.script import Script
+from balsadb.protocol.errors import NOT_IN_SCRIPT, CommandFailed
+from balsadb.protocol.limits import CURRENT, LEGACY, SCRIPTS_MAX
+from balsadb.protocol.reply import ErrorReply
 
 LINES_MAX: Final = 32
 LINE_BYTES_MAX: Final = 1_024

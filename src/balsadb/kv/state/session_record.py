@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from balsadb.kv.protocol.batch import decode_batch
-from balsadb.kv.protocol.errors import REPLY_NOT_KEPT, SEQUENCE_REUSED
-from balsadb.kv.protocol.reply import Reply
-from balsadb.kv.protocol.wrappers import unwrap_once
+from balsadb.protocol.errors import REPLY_NOT_KEPT, SEQUENCE_REUSED
+from balsadb.protocol.reply import Reply
+from balsadb.protocol.wrappers import unwrap_once
 from balsadb.util.compiled import mypyc_attr
 
 if TYPE_CHECKING:

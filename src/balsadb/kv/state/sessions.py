@@ -31,7 +31,10 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
-from balsadb.kv.protocol.errors import (
+from balsadb.kv.protocol.reply_size import ITEM_BYTES, reply_bytes
+from balsadb.kv.state.session_record import NOT_KEPT, CommandRecord, NotKept, RecentRecords
+from balsadb.kv.state.session_types import StoredSession
+from balsadb.protocol.errors import (
     SEQUENCE_BELOW,
     SEQUENCE_BEYOND,
     SESSION_EXPIRED,
@@ -42,7 +45,7 @@ from balsadb.kv.protocol.errors import (
     USER_SESSIONS_FULL,
     USER_SESSIONS_TOO_LARGE,
 )
-from balsadb.kv.protocol.limits import (
+from balsadb.protocol.limits import (
     EVICTABLE_IDLE_MS,
     EVICTABLE_NONCE,
     KEPT_BYTES_MAX,
@@ -52,10 +55,7 @@ from balsadb.kv.protocol.limits import (
     SESSIONS_BYTES_MAX,
     SESSIONS_MAX,
 )
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, decode_reply, encode_reply
-from balsadb.kv.protocol.reply_size import ITEM_BYTES, reply_bytes
-from balsadb.kv.state.session_record import NOT_KEPT, CommandRecord, NotKept, RecentRecords
-from balsadb.kv.state.session_types import StoredSession
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply, decode_reply, encode_reply
 from balsadb.util.messagepack import Decoder
 
 SEQUENCE_BYTES: Final = 200

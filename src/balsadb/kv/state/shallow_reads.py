@@ -5,11 +5,11 @@ Whether they get a stub depends on the node's cache, so their effects and replie
 
 from __future__ import annotations
 
-from balsadb.kv.protocol.errors import WRONG_TYPE, CommandFailed
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE, Record
 from balsadb.kv.types.hashes import Hash, has_deadlines, is_stub_with_deadlines
+from balsadb.protocol.errors import WRONG_TYPE, CommandFailed
 
 
 def shallow_record(space: Keyspace, key: bytes, is_use: bool = True) -> Record | None:

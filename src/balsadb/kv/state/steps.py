@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.protocol.features import Features
-from balsadb.kv.protocol.limits import STEP_WORK
 from balsadb.kv.store.database_view import RecordSpace
+from balsadb.protocol.limits import STEP_WORK
 
 VISIT_WORK: Final = 10
 ELEMENT_WORK: Final = 32

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from balsadb.kv.protocol.errors import (
-    KEY_TOO_LONG,
-    OVER_BUDGET,
-    VALUE_TOO_LONG,
-)
-from balsadb.kv.protocol.limits import KEY_BYTES_MAX
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.expiry_entries import end_ttl
 from balsadb.kv.state.keyspace import Keyspace, noted
 from balsadb.kv.store.edited_string import String
 from balsadb.kv.store.records import INDEX, VALUE, Record, deadline_of
 from balsadb.kv.store.stubs import StringLength
+from balsadb.protocol.errors import (
+    KEY_TOO_LONG,
+    OVER_BUDGET,
+    VALUE_TOO_LONG,
+)
+from balsadb.protocol.limits import KEY_BYTES_MAX
+from balsadb.protocol.reply import ErrorReply
 
 _REWRITTEN_SHARE: Final = 256
 """When a log entry rewrites a string that it has already written, this many bytes count as one byte of the

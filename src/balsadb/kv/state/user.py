@@ -13,7 +13,7 @@ from typing import Protocol
 import msgspec
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 
 
 class User(msgspec.Struct, frozen=True, array_like=True):

@@ -8,10 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from balsadb.errors import InvariantError
-from balsadb.kv.protocol.errors import CommandFailed, reply_too_long, too_many_items
 from balsadb.kv.protocol.features import Features
-from balsadb.kv.protocol.limits import Limits
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.databases import Databases
 from balsadb.kv.store.interface import Records
@@ -21,6 +18,9 @@ from balsadb.kv.store.shared_ids import EXCLUSIVE
 from balsadb.kv.store.stubs import CollectionStub
 from balsadb.kv.store.usage import key_bytes
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.errors import CommandFailed, reply_too_long, too_many_items
+from balsadb.protocol.limits import Limits
+from balsadb.protocol.reply import ErrorReply
 
 if TYPE_CHECKING:
     from mypy_extensions import i64

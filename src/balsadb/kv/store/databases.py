@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from balsadb.kv.protocol.limits import DATABASES as DATABASES
 from balsadb.kv.store.key_encoding import Range, names_of
 from balsadb.kv.store.pages import SEARCH_INDEX, SETTLED_INDEX, TYPE_NAMES, UNFINISHED_INDEX
 from balsadb.kv.store.usage import PlainUsage
+from balsadb.protocol.limits import DATABASES as DATABASES
 
 type Plain = tuple[tuple[int, int, int], ...]
 """The stored form of `Databases`: (generation, key count, page count) of each database."""

@@ -24,9 +24,9 @@ from collections.abc import Iterator
 from heapq import heapify, heappop, heappush
 from typing import Final, Protocol
 
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
 from balsadb.kv.store.key_encoding import FIRST_OTHER, quoted, unquoted
 from balsadb.kv.store.sorted_bytes import SortedBytes
+from balsadb.protocol.limits import EXPIRED_PER_ENTRY_MAX
 
 NEAR_MAX: Final = 16_384
 """Limit on the expiry index entries that are cached in memory. Above it the latest quarter is evicted, to be

@@ -6,9 +6,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from balsadb.errors import InvariantError
-from balsadb.kv.protocol.errors import OVER_BUDGET, CommandFailed
 from balsadb.kv.protocol.features import Features
-from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.store.cell import Cell
 from balsadb.kv.store.interface import Records
 from balsadb.kv.store.key_encoding import Range, is_page
@@ -16,6 +14,8 @@ from balsadb.kv.store.pages import Collection, Page, Value
 from balsadb.kv.store.records import Record
 from balsadb.kv.store.stubs import is_stub
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.errors import OVER_BUDGET, CommandFailed
+from balsadb.protocol.limits import Limits
 
 if TYPE_CHECKING:
     from mypy_extensions import i64

@@ -19,8 +19,8 @@ import re
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
-from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.numbers import INTEGER_MAX
 
 if TYPE_CHECKING:
     from mypy_extensions import i64

@@ -10,10 +10,10 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING, Any, Final
 
-from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.store.pages import Collection, empty_leaf, weight
 from balsadb.kv.types.btree import ABSENT, Tree
 from balsadb.kv.types.long_lists import release, sort
+from balsadb.protocol.numbers import integer
 
 if TYPE_CHECKING:
     from balsadb.kv.store.database_view import RecordSpace

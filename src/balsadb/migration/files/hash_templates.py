@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.numbers import integer
 from balsadb.kv.rdb import templates
 from balsadb.kv.rdb.content import Fields
 from balsadb.kv.rdb.packed import read_listpack
 from balsadb.kv.rdb.reader import BadPayloadError, Reader
+from balsadb.protocol.numbers import integer
 
 TYPES: Final = templates.PACKED, templates.PACKED_REFERENCE, templates.PLAIN, templates.PLAIN_REFERENCE
 BYTES_MAX: Final = 1024 * 1024 * 1024

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from typing import IO, Final
 
 from balsadb.errors import DataError, StorageError
-from balsadb.kv.protocol.limits import Limits
 from balsadb.kv.rdb.checksum import checksum
 from balsadb.kv.rdb.reader import UNLIMITED, BadPayloadError, Reader
 from balsadb.migration.files import decompression
+from balsadb.protocol.limits import Limits
 
 CHUNK_BYTES: Final = 256 * 1024
 _STRING_BYTES_MAX: Final = 512 * 1024 * 1024

@@ -14,8 +14,6 @@ from typing import Final
 
 from balsadb.errors import UsageError
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Entries
 from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.loading import load_whole
@@ -30,6 +28,8 @@ from balsadb.migration.files.rdb_reading import RdbFile, Unsupported
 from balsadb.migration.files.scratch import Scratch
 from balsadb.migration.files.translations import TRANSLATIONS
 from balsadb.migration.target import KEY_TOO_LONG, Stored
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.limits import KEY_BYTES_MAX
 
 _VALUE_AGNOSTIC: Final = frozenset(
     b"SET SETEX PSETEX SETNX MSET MSETNX MSETEX RESTORE DEL UNLINK RENAME RENAMENX COPY MOVE "

@@ -20,16 +20,16 @@ from balsadb.errors import LocalFault, StorageError
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.runners import run_inside
 from balsadb.kv.commands.dump import store
-from balsadb.kv.protocol.errors import NOT_IN_TRANSACTION, CommandFailed
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.protocol.numbers import INTEGER_MAX
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.rdb.content import Content
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.metadata import STATE_VERSION, StateMetadata
 from balsadb.migration.files.stored_keys import stored_keys
+from balsadb.protocol.errors import NOT_IN_TRANSACTION, CommandFailed
+from balsadb.protocol.numbers import INTEGER_MAX
+from balsadb.protocol.reply import ErrorReply
 from balsadb.storage.state.rocksdb import StateStore
 
 AHEAD_MS: Final = 2**45

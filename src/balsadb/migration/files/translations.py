@@ -10,12 +10,12 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.kv.commands import streams
-from balsadb.kv.protocol.numbers import INTEGER_MAX
 from balsadb.kv.rdb.loading import NOBODY
 from balsadb.kv.types.btree import ABSENT
 from balsadb.kv.types.stream_references import KEEPREF, POLICIES, let_go
 from balsadb.kv.types.streams import Group, Stream
 from balsadb.migration.files.scratch import Scratch
+from balsadb.protocol.numbers import INTEGER_MAX
 
 _EXPIRE_COMMANDS: Final = {
     b"EX": b"HEXPIRE",

@@ -17,8 +17,6 @@ from operator import itemgetter
 from typing import Any, Final
 
 from balsadb.errors import CommandError, UsageError
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.limits import KEY_BYTES_MAX
 from balsadb.kv.rdb.content import Content, Elements, Entries, Fields, JsonText, Scores
 from balsadb.kv.rdb.loading import load
 from balsadb.kv.rdb.modules import KEY_METADATA
@@ -31,6 +29,8 @@ from balsadb.migration.lapsing import left_at
 from balsadb.migration.live.server import SCANNED
 from balsadb.migration.live.source import Source
 from balsadb.migration.target import KEY_TOO_LONG, Stored, Target, is_refusal
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.limits import KEY_BYTES_MAX
 
 WHOLE_BYTES_MAX: Final = 2 * 1024 * 1024
 """Keys that use more memory than this in the source are copied in slices."""

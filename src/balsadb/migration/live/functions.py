@@ -7,12 +7,12 @@ from collections.abc import Set
 from balsadb.client.tools.ask import pairs
 from balsadb.errors import CommandError
 from balsadb.kv.commands.functions import dumped_sources
-from balsadb.kv.protocol.errors import CommandFailed
 from balsadb.kv.protocol.features import NEWEST, features_at
 from balsadb.kv.rdb.payload import relabel, unseal
 from balsadb.migration.failures import Failures
 from balsadb.migration.live.source import Source
 from balsadb.migration.target import Target, is_refusal
+from balsadb.protocol.errors import CommandFailed
 
 
 class Functions:

@@ -11,13 +11,13 @@ from typing import Any, Final
 from balsadb.client.config.tls import from_environment
 from balsadb.client.core.call import Address
 from balsadb.errors import CommandError
-from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
 from balsadb.migration.batches import Command
 from balsadb.migration.live.login import Login
 from balsadb.migration.live.sentinels import Sentinels
 from balsadb.migration.live.server import Counts, Server, SourceError, SourceUnreachable
 from balsadb.migration.live.standstill import Position, position_of
 from balsadb.migration.stream_groups import Ask
+from balsadb.protocol.hash_slots import SLOTS, key_slot
 
 _TLS_SECONDS: Final = 10.0
 """Timeout for probing whether a port uses TLS."""

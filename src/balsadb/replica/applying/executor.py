@@ -13,11 +13,11 @@ from collections import deque
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.state.faults import ALL_COMMANDS, EntryFailed, Fault
 from balsadb.kv.state.sessions import Sessions
 from balsadb.kv.store.checkpoint import Backend
 from balsadb.kv.store.metadata import StateMetadata
+from balsadb.protocol.reply import Publication
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.entry import payload_of
 from balsadb.raft.node import Node

@@ -9,7 +9,7 @@ from bisect import bisect_right
 from operator import attrgetter
 from typing import Final
 
-from balsadb.kv.protocol.reply import Publication
+from balsadb.protocol.reply import Publication
 from balsadb.raft.types import Index
 from balsadb.replica.recovery.gate import ApplyGate
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from balsadb.errors import DataError
 from balsadb.kv.apply.machine import Outcome, StateMachine
-from balsadb.kv.protocol.errors import HALTING
+from balsadb.protocol.errors import HALTING
 from balsadb.raft.types import Index, NodeId
 from balsadb.replica.applying.message_history import MessageHistory
 from balsadb.replica.applying.touched import Touched, note_reads, touched_by

@@ -8,10 +8,10 @@ from typing import Final
 from balsadb.kv.apply.blocking import awaited_by
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.sessions import last_attempt
-from balsadb.kv.protocol.errors import WRONG_TYPE
-from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.kv.state.change_feed import Change
 from balsadb.kv.state.observations import UNOWNED
+from balsadb.protocol.errors import WRONG_TYPE
+from balsadb.protocol.reply import Blocked, ErrorReply, Reply
 from balsadb.replica.blocking.waiters import FOREVER, Waiter, Waiters
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.open_requests import OpenRequests

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from balsadb.kv.commands.wait import Copies
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.reply import Reply
 from balsadb.raft.node import Node
 from balsadb.raft.types import Index
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue

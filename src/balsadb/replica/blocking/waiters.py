@@ -17,10 +17,10 @@ from heapq import heapify, heappop, heappush
 from typing import Final
 
 from balsadb.kv.apply.blocking import AwaitedKeys, BlockedOn
-from balsadb.kv.protocol.reply import Blocked
 from balsadb.kv.state.change_feed import Change
 from balsadb.kv.store.key_encoding import followed
 from balsadb.kv.store.pages import STREAM
+from balsadb.protocol.reply import Blocked
 from balsadb.replica.requests.request import Request
 
 FOREVER: Final = 2**62

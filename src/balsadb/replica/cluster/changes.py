@@ -13,7 +13,7 @@ from typing import Final
 
 from balsadb.errors import UsageError
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
+from balsadb.protocol.reply import OK, ErrorReply, Reply, Status
 from balsadb.raft.configuration import fingerprint
 from balsadb.raft.membership import ChangeStatus
 from balsadb.raft.messages import ChangeResponse

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsadb.errors import LocalFault
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.types import Configuration, NodeId
 from balsadb.replica.cluster.identity import exchanged
 from balsadb.replica.requests.refusals import NOT_YET, removed_refusal

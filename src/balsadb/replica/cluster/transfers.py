@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 from balsadb.raft.node import Node
 from balsadb.raft.progress import Pace
 from balsadb.raft.roles import Leader

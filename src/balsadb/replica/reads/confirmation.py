@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from balsadb.kv.protocol.reply import Reply, Status
+from balsadb.protocol.reply import Reply, Status
 from balsadb.raft.node import Node
 from balsadb.raft.quorum import is_quorum_of
 from balsadb.raft.roles import Leader

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.raft import DIGEST_ABORTED
-from balsadb.kv.protocol.limits import DIGESTS_KEPT
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.limits import DIGESTS_KEPT
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import Index
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.reads.job import Job

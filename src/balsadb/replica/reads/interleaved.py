@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from balsadb.kv.apply.read_view import ReadView
-from balsadb.kv.protocol.errors import TOO_MUCH
-from balsadb.kv.protocol.limits import READS_BYTES_MAX
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.errors import TOO_MUCH
+from balsadb.protocol.limits import READS_BYTES_MAX
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.replica.reads.read_costs import name_of
 from balsadb.replica.reads.read_job import ReadContext, ReadJob
 from balsadb.replica.reads.scheduler import ReadScheduler

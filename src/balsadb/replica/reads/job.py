@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from balsadb.kv.protocol.errors import ViewClosed
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.store.work_meter import Work, WorkMeter
+from balsadb.protocol.errors import ViewClosed
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.replica.applying.time_slices import TimeSlices
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.requests.refusals import VIEW_CLOSED

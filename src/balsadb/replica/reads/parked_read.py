@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from balsadb.kv.apply.read_view import ReadView, may_be_long
-from balsadb.kv.protocol.limits import READS_BYTES_MAX
-from balsadb.kv.protocol.reply import Blocked, ErrorReply, Reply, Streamed
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.limits import READS_BYTES_MAX
+from balsadb.protocol.reply import Blocked, ErrorReply, Reply, Streamed
 from balsadb.replica.reads.read_costs import name_of_next
 from balsadb.replica.reads.read_job import ReadContext, ReadJob
 from balsadb.replica.reads.scheduler import ReadScheduler

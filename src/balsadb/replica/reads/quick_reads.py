@@ -12,8 +12,8 @@ from balsadb.errors import LocalFault
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.read_view import ReadIsLong
 from balsadb.kv.protocol.event_classes import MISS
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.reply_size import reply_bytes
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.raft.node import Node
 from balsadb.raft.roles import Leader
 from balsadb.replica.applying.turn import Turn

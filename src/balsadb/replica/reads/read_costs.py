@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.wrappers import inner_name
+from balsadb.protocol.wrappers import inner_name
 from balsadb.replica.requests.request import Command, Request
 
 _CHEAP_COMMANDS_MAX: Final = 32

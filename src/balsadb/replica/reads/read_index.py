@@ -23,7 +23,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.reply import Reply
 from balsadb.raft.node import Node
 from balsadb.raft.reads import read_unconfirmed, want_lease
 from balsadb.raft.ready import ReadState

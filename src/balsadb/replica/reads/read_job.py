@@ -7,10 +7,10 @@ from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.read_view import ReadView
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.state.observations import Stopwatch
 from balsadb.kv.store.work_meter import WorkMeter
+from balsadb.protocol.reply import Reply
 from balsadb.replica.applying.checkpoints import Checkpoints
 from balsadb.replica.applying.phase import MachineStatus
 from balsadb.replica.applying.turn import Turn

@@ -11,12 +11,12 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.read_view import ReadIsLong, may_be_long
 from balsadb.kv.commands.changes import NOT_KEPT
 from balsadb.kv.commands.raft import DIGEST_PENDING
-from balsadb.kv.protocol.errors import TOO_MUCH
 from balsadb.kv.protocol.event_classes import FOLLOWED, show_classes
-from balsadb.kv.protocol.limits import READS_BYTES_MAX
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.store.work_meter import COMMAND_UNITS, UNIT_BYTES, Work
+from balsadb.protocol.errors import TOO_MUCH
+from balsadb.protocol.limits import READS_BYTES_MAX
+from balsadb.protocol.reply import Reply
 from balsadb.replica.applying.phase import MachineStatus
 from balsadb.replica.applying.prefetch import Prefetcher
 from balsadb.replica.applying.turn import Turn

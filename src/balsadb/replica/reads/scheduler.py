@@ -16,7 +16,7 @@ from typing import Final
 
 from msgspec import structs
 
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.replica.reads.job import Computation, Job
 from balsadb.replica.reads.job_counts import JobCounts
 from balsadb.replica.reads.job_memory import JobMemory, Verdict

@@ -12,8 +12,8 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.faults import Fault
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.node import Node, Role
 from balsadb.raft.quorum import is_quorum_of
 from balsadb.raft.types import NO_NODE, EntryKind, Index, NodeId

@@ -6,8 +6,8 @@ from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.table import NEWEST_COMMAND, is_too_new
-from balsadb.kv.protocol.errors import DISKS_FULL, CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.errors import DISKS_FULL, CommandFailed
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.node import Node
 from balsadb.replica.applying.phase import MachineStatus
 from balsadb.replica.cluster.contact import Contact

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.errors import InvariantError
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.replica.blocking.waiters import FOREVER, Waiters
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.requests.refusals import is_retryable

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.node import Node
 from balsadb.replica.blocking.blocked import BlockedCommands
 from balsadb.replica.blocking.wait_command import WaitCommands

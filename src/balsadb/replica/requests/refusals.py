@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import too_large
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.errors import too_large
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.types import Index, NodeId
 from balsadb.replica.limits import ENTRY_REQUEST_BYTES_MAX
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.replica.requests.interface import Answers, Ending
 from balsadb.replica.requests.open_requests import OpenRequests
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind

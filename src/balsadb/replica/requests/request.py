@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any
 
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.reply import Reply
 
 type Command = list[bytes]
 """An argument vector; the first element names the command."""

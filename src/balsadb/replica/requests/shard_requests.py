@@ -7,12 +7,11 @@ from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.crossing import changes_catalog
-from balsadb.kv.protocol.batch import RUN_AS
-from balsadb.kv.protocol.errors import FENCED
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import ErrorReply, Reply
-from balsadb.kv.protocol.wrappers import is_once, run_as_database
 from balsadb.kv.state.ownership import Ownership
+from balsadb.protocol.errors import FENCED
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.wrappers import RUN_AS, is_once, run_as_database
 from balsadb.raft.types import NodeId
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.open_requests import OpenRequests

@@ -11,10 +11,10 @@ from typing import Final
 
 from balsadb.kv.apply.eviction import EVICT
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.limits import STEP_WORK
 from balsadb.kv.state.memory_limits import NO_EVICTION, MemoryLimits, Pool
 from balsadb.kv.state.observations import GONE
 from balsadb.kv.store.key_encoding import generation_of, is_key
+from balsadb.protocol.limits import STEP_WORK
 from balsadb.raft.node import Node, Role
 from balsadb.raft.types import NO_NODE
 from balsadb.replica.effects import Effects

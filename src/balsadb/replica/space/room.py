@@ -15,8 +15,8 @@ from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.errors import DISKS_FULL
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.errors import DISKS_FULL
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.node import Node
 from balsadb.raft.quorum import agreed_number, halves_of, is_quorum_of
 from balsadb.raft.ready import WriteBatch

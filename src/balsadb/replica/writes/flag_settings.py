@@ -6,7 +6,6 @@ from zlib import crc32
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.sweeping import with_share
-from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.kv.protocol.shard_map import Sweep
 from balsadb.kv.state.cluster_settings import (
     DEFAULT_SETTINGS,
@@ -16,6 +15,7 @@ from balsadb.kv.state.cluster_settings import (
     FLAGS_SHARD,
     SETTING_LEVELS,
 )
+from balsadb.protocol.hash_slots import SLOTS
 from balsadb.replica.limits import ReplicaOptions
 
 

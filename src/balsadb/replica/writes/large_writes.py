@@ -10,8 +10,8 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from balsadb.kv.protocol.reply import OK, ErrorReply
 from balsadb.kv.state.parts import PART, split
+from balsadb.protocol.reply import OK, ErrorReply
 from balsadb.replica.limits import ReplicaOptions
 from balsadb.replica.requests.interface import Answers, Ending, RequestQueue
 from balsadb.replica.requests.open_requests import OpenRequests

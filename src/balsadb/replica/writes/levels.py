@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.features import NEWEST, OLDEST_SERVED
-from balsadb.kv.protocol.reply import OK, ErrorReply
+from balsadb.protocol.reply import OK, ErrorReply
 from balsadb.raft.node import Node, Role
 from balsadb.raft.roles import Leader
 from balsadb.raft.types import NO_NODE, NodeId

@@ -13,9 +13,9 @@ from typing import Final
 from balsadb.kv.apply.background import EXPIRING, JOBS, PRUNING, REWINDING, STEP, STEP_SIZE_MAX, Job, Progress
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.pruning import may_be_stale, may_prune, quiet_ms
-from balsadb.kv.protocol.errors import skipped, undone
-from balsadb.kv.protocol.limits import STEP_WORK
 from balsadb.kv.state.faults import EXPIRY_PAUSE_MS
+from balsadb.protocol.errors import skipped, undone
+from balsadb.protocol.limits import STEP_WORK
 from balsadb.raft.node import Node, Role
 from balsadb.replica.applying.turn import Turn
 from balsadb.replica.recovery.reports import Reports

@@ -27,8 +27,8 @@ from balsadb.errors import InvariantError
 from balsadb.kv.protocol.batch import SEQUENCE_GAP, encode_batch
 from balsadb.kv.protocol.batch_types import Batch, SelectedBatch, SelectedCaller
 from balsadb.kv.protocol.features import OLDEST_SERVED
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.state.parts import WHOLE
+from balsadb.protocol.reply import Reply
 from balsadb.raft.node import Node
 from balsadb.raft.types import Term
 from balsadb.replica.batching.wait import Wait

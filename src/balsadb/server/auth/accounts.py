@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.confinement import EVERY_DATABASE
 from balsadb.kv.protocol.features import NEWEST, is_held
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.replica.replica import Replica
 from balsadb.server.auth.default_user import Passwords
 from balsadb.server.auth.passwords import ANY, DEFAULT

@@ -28,7 +28,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.server.auth.accounts import Accounts, Identity
 from balsadb.server.auth.passwords import ANY, DEFAULT, WRONG_PASSWORD, matching
 from balsadb.server.auth.user_changes import Loggable, has_secrets, make_loggable

@@ -18,7 +18,7 @@ import os
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 
 WRONG_PASSWORD: Final = ErrorReply(
     b"WRONGPASS invalid username-password pair or user is disabled.", by_node=True

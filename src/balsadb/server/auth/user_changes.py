@@ -13,11 +13,11 @@ from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT, SECRET, Draft, Users, is_hash, is_user_name, is_void
 from balsadb.kv.apply.confinement import is_database_rule
-from balsadb.kv.protocol.errors import BAD_USER_NAME, DEFAULT_USER, PASSWORD_AS_NAME, bad_modifier
-from balsadb.kv.protocol.glob import read_pattern
-from balsadb.kv.protocol.limits import USER_PASSWORDS_MAX
-from balsadb.kv.protocol.reply import OK, ErrorReply, Status
 from balsadb.kv.state.user import User
+from balsadb.protocol.errors import BAD_USER_NAME, DEFAULT_USER, PASSWORD_AS_NAME, bad_modifier
+from balsadb.protocol.glob import read_pattern
+from balsadb.protocol.limits import USER_PASSWORDS_MAX
+from balsadb.protocol.reply import OK, ErrorReply, Status
 from balsadb.replica.requests.refusals import UNFINISHED
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.passwords import hash_digest, hash_password, salt_of

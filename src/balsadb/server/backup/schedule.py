@@ -24,7 +24,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import BalsaError
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.types import Millis, NodeId
 from balsadb.server.backup.taking import STALL_SECONDS_MAX, Backups, Hung, NodeLogin, Unavailable, run_process
 from balsadb.server.clients.commands.view import NodeStatus

@@ -21,7 +21,7 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import LocalFault
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.types import Index
 from balsadb.server.auth.credentials import Credentials
 from balsadb.server.clients.services.read_barrier import ReadBarrier

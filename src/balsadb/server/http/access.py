@@ -10,7 +10,7 @@ from typing import Final
 
 from aiohttp import web
 
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.server.auth.logins import Logins
 from balsadb.server.auth.passwords import DEFAULT
 

@@ -14,8 +14,8 @@ from typing import Annotated, Final
 
 import msgspec
 
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.store.databases import DATABASES
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.inline import split_arguments
 from balsadb.server.auth.accounts import Identity

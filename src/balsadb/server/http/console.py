@@ -29,9 +29,9 @@ from aiohttp import web
 
 from balsadb.kv.apply.permissions import SESSION_COMMANDS, Permissions
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.errors import no_permission
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.databases import DATABASES
+from balsadb.protocol.errors import no_permission
+from balsadb.protocol.reply import ErrorReply
 from balsadb.server.auth.accounts import Identity
 from balsadb.server.auth.dashboard_sessions import SESSION_SECONDS, Sessions
 from balsadb.server.auth.passwords import DEFAULT

@@ -25,7 +25,7 @@ import msgspec
 from aiohttp import web
 
 from balsadb.errors import UsageError
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.server.backup.taking import Backups, Unavailable
 from balsadb.server.http.access import Access
 from balsadb.server.http.access import refuse as refuse_caller

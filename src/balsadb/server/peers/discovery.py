@@ -21,8 +21,8 @@ import msgspec
 
 from balsadb.errors import ProtocolError, UsageError
 from balsadb.kv.protocol.batch import FORMAT_VERSION
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.shard_map import Shard, ShardMap
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import NodeId
 from balsadb.server.config import ServeConfig
 from balsadb.server.peers import joining

@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from balsadb.errors import ProtocolError, UsageError
-from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply, Status
+from balsadb.protocol.reply import ErrorReply, MapReply, Reply, Status
 from balsadb.raft.types import Configuration, Member, NodeId
 from balsadb.replica.replica import Replica
 from balsadb.resp.decode import ReplyParser, encode_command

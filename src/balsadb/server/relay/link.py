@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.reply import Reply
 from balsadb.resp.decode import encode_command
 from balsadb.resp.frames import ReplyFramer, decode_frame
 from balsadb.server import sockets

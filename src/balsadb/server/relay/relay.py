@@ -13,9 +13,9 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.errors import BalsaError, ProtocolError
-from balsadb.kv.protocol.command_slots import CHANNELS_SLOT
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.protocol.shard_map import Shard, ShardMap
+from balsadb.protocol.command_slots import CHANNELS_SLOT
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 from balsadb.replica.requests.request import Request, RequestKind
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.net.registry import ClientRegistry

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
 from balsadb.errors import EntriesLost, ProtocolError
-from balsadb.kv.protocol.reply import Publication
+from balsadb.protocol.reply import Publication
 from balsadb.raft.messages import Append, Propose
 from balsadb.raft.types import Index, NodeId
 from balsadb.replica.applying.touched import Touched

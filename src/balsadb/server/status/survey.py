@@ -19,8 +19,8 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from balsadb.errors import ProtocolError
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.shard_map import Shard
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import Member, NodeId
 from balsadb.server.clients.commands.facts import Facts
 from balsadb.server.peers import joining

@@ -13,7 +13,7 @@ from time import perf_counter
 from typing import Final
 
 from balsadb.kv.commands.table import COMMANDS, Command
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.log import Log
 from balsadb.raft.types import Index
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from operator import itemgetter
 
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.reply import Reply
 from balsadb.sim.checkers.witness import Effect
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.history import Action

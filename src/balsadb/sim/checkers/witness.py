@@ -19,7 +19,7 @@ from itertools import accumulate
 
 from balsadb.kv.apply.machine import Outcome
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.types import Index
 from balsadb.sim.history import Action, Operation, step
 

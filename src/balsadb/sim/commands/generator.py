@@ -14,10 +14,11 @@ from typing import Final, NamedTuple
 
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.table import COMMANDS, lookup
-from balsadb.kv.protocol.batch import EXEC, ONCE, ONCE_EXEC
-from balsadb.kv.protocol.errors import SESSION_EXPIRED, WRONG_TYPE
-from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
+from balsadb.protocol.errors import SESSION_EXPIRED, WRONG_TYPE
+from balsadb.protocol.key_specs import key_places
+from balsadb.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.wrappers import ONCE
 from balsadb.sim.commands import scripts
 from balsadb.sim.commands.encoded import corrupt, corrupt_payload
 from balsadb.sim.commands.syntax import draw_words, is_placeholder

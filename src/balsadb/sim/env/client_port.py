@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from typing import cast
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.reply import Reply
 from balsadb.replica.reads.confirmation import unwrap
 from balsadb.replica.reads.quick_reads import DECLINED
 from balsadb.replica.replica import Replica

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from balsadb.kv.protocol.reply import Publication
+from balsadb.protocol.reply import Publication
 from balsadb.replica.replica import Replica
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.positions import Positions

@@ -6,7 +6,7 @@ import random
 from functools import partial
 from math import inf
 
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.outages.journal import Journal, Record, Told
 from balsadb.sim.workloads.proxy.server import SimulatedProxy

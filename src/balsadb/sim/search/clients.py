@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.search.history import History
 from balsadb.sim.search.queries import ADD_GUEST, GUEST, Queries, Question

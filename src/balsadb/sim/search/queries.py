@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.batch import RUN_AS
+from balsadb.protocol.wrappers import RUN_AS
 from balsadb.sim.search.model.words import is_paired
 from balsadb.sim.search.vocabulary import NUMBERS, TAGS, Vocabulary, to_argv
 from balsadb.sim.workloads.users import SALT

@@ -9,7 +9,7 @@ from dataclasses import replace
 from importlib import import_module
 from typing import Final
 
-from balsadb.kv.protocol.limits import Limits
+from balsadb.protocol.limits import Limits
 
 CHANGE_BYTES: Final = 1024 * 1024
 """The write budget. A script or transaction that exceeds it is undone."""

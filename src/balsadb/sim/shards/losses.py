@@ -12,10 +12,10 @@ from functools import partial
 from typing import cast
 
 from balsadb.kv.apply.splitting import SHARD
-from balsadb.kv.protocol.hash_slots import SLOTS
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import StateMetadata, decode_metadata, encode_metadata
+from balsadb.protocol.hash_slots import SLOTS
+from balsadb.protocol.reply import Reply
 from balsadb.raft.types import Member
 from balsadb.sim.failures import LivenessViolation, SafetyViolation
 from balsadb.sim.shards.appender import Appender

@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 from functools import partial
 
-from balsadb.kv.protocol.hash_slots import SLOTS
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.hash_slots import SLOTS
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.replica.requests.request import ConnectionOrder
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.shards.server import Caller, ShardServer

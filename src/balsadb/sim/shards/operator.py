@@ -13,7 +13,7 @@ from balsadb.client.core.router import Router
 from balsadb.client.protocol import operations
 from balsadb.errors import CommandError
 from balsadb.kv.apply.splitting import SHARD
-from balsadb.kv.protocol.reply import OK, Reply
+from balsadb.protocol.reply import OK, Reply
 from balsadb.raft.types import NodeId
 from balsadb.sim.env.client_sockets import OPTIONS, Reachable, SimulatedSockets, client_loop, draw_addresses
 from balsadb.sim.failures import SafetyViolation

@@ -9,9 +9,9 @@ from typing import Any, Protocol
 
 from balsadb.errors import LocalFault
 from balsadb.kv.apply.splitting import SHARD
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import StateMetadata, decode_metadata, encode_metadata
+from balsadb.protocol.reply import Reply
 from balsadb.raft.types import Configuration, NodeId
 from balsadb.replica.replica import Replica
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.reply import Reply
 from balsadb.replica.replica import Replica
 from balsadb.server.home_watch import HomeWatch
 from balsadb.shards.surroundings import Proposer, Surroundings

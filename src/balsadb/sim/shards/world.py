@@ -14,11 +14,11 @@ from itertools import count
 from msgspec import structs
 
 from balsadb.kv.apply.machine import Outcome
-from balsadb.kv.protocol.hash_slots import key_slot
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.protocol.shard_map import Shard, decode_map
 from balsadb.kv.store.memory_backend import MemoryBackend
 from balsadb.kv.store.metadata import StateMetadata, decode_metadata
+from balsadb.protocol.hash_slots import key_slot
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.raft.configuration import decode_configuration
 from balsadb.raft.types import NodeId
 from balsadb.shards.birth import make_child

@@ -13,9 +13,9 @@ from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.commands.config import CONFIG_SET
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.batch import RUN_AS
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.state.memory_limits import LIMIT, POLICIES, POLICY, of_database
+from balsadb.protocol.reply import ErrorReply
+from balsadb.protocol.wrappers import RUN_AS
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.resp.encode import encode_reply
 from balsadb.sim.commands import CommandGenerator, is_repeatable

@@ -13,8 +13,8 @@ from collections import deque
 from typing import Final
 
 from balsadb.kv.protocol.batch import EXEC
-from balsadb.kv.protocol.limits import EXPIRED_PER_ENTRY_MAX
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.limits import EXPIRED_PER_ENTRY_MAX
+from balsadb.protocol.reply import Reply
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.views import ServerView, WorldView

@@ -18,7 +18,7 @@ from balsadb.client.protocol import operations
 from balsadb.client.protocol.encoding import Command, transaction
 from balsadb.client.protocol.handshake import ASK_FOR_TERM
 from balsadb.errors import CommandError, OutcomeUnknown, ReplyLost
-from balsadb.kv.protocol.reply import OK, ErrorReply
+from balsadb.protocol.reply import OK, ErrorReply
 from balsadb.raft.types import NodeId
 from balsadb.resp.frames import ReplyFramer, decode_frame
 from balsadb.sim.checkers.order import check_applied_order

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import random
 
-from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
+from balsadb.protocol.reply import ErrorReply, Reply, Status
 from balsadb.raft.types import NodeId
 from balsadb.replica.reads.quick_reads import DECLINED
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind

@@ -8,7 +8,7 @@ from __future__ import annotations
 import random
 
 from balsadb.kv.apply.acl import DEFAULT
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.types import NodeId
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.checkers.witness import AppliedOrder

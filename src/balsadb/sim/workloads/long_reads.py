@@ -11,8 +11,9 @@ import random
 from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
-from balsadb.kv.protocol.batch import EXEC, RUN_AS
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
+from balsadb.kv.protocol.batch import EXEC
+from balsadb.protocol.reply import OK, ErrorReply, Reply
+from balsadb.protocol.wrappers import RUN_AS
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.scaling import collected

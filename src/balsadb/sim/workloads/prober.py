@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.store.records import VALUE
+from balsadb.protocol.reply import ErrorReply
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.bugs import DRIFTS, RAISES
 from balsadb.sim.failures import SafetyViolation

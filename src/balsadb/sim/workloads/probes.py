@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsadb.kv.apply.acl import DEFAULT
-from balsadb.kv.protocol.batch import RUN_AS
+from balsadb.protocol.wrappers import RUN_AS
 from balsadb.raft.types import NodeId
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 

@@ -14,8 +14,8 @@ import random
 from collections.abc import Callable
 
 from balsadb.kv.protocol.batch import ONCE_EXEC
-from balsadb.kv.protocol.errors import SEQUENCE_BELOW, SESSION_EXPIRED
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
+from balsadb.protocol.errors import SEQUENCE_BELOW, SESSION_EXPIRED
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 from balsadb.raft.types import NodeId
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation

@@ -12,8 +12,9 @@ from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.batch import EXEC, RUN_AS
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.kv.protocol.batch import EXEC
+from balsadb.protocol.reply import ErrorReply
+from balsadb.protocol.wrappers import RUN_AS
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.workloads.visitor import Visitor

@@ -16,9 +16,9 @@ import random
 from enum import Enum
 
 from balsadb.kv.apply.acl import DEFAULT
-from balsadb.kv.protocol.batch import RUN_AS
-from balsadb.kv.protocol.errors import USER_GONE
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.errors import USER_GONE
+from balsadb.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.wrappers import RUN_AS
 from balsadb.raft.types import NodeId
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation

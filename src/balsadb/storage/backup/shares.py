@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from balsadb.kv.protocol.hash_slots import key_slot
 from balsadb.kv.store.key_encoding import (
     collection_id_of,
     in_generation,
@@ -17,6 +16,7 @@ from balsadb.kv.store.key_encoding import (
 )
 from balsadb.kv.store.pages import Collection
 from balsadb.kv.store.records import VALUE, decode_record, encode_record, holds_page
+from balsadb.protocol.hash_slots import key_slot
 from balsadb.storage.backup.log_times import TimeShift
 from balsadb.storage.backup.parts import Part
 

@@ -8,12 +8,12 @@ from time import monotonic
 from rocksdict import RdictIter, Snapshot
 
 from balsadb.errors import LocalFault
-from balsadb.kv.protocol.errors import ViewClosed
 from balsadb.kv.store.key_encoding import Range, is_key, is_page
 from balsadb.kv.store.large_values import joined_records, with_values
 from balsadb.kv.store.patches import count_orphaned_patches, read_records, whole_records
 from balsadb.kv.store.records import Record, decode_deadline, decode_record, holds_stub
 from balsadb.kv.store.work_meter import UNIT_BYTES, WorkMeter
+from balsadb.protocol.errors import ViewClosed
 from balsadb.storage.io.failures import state_failure
 from balsadb.storage.state.checkpoint_batch import (
     EXPIRY,

@@ -12,7 +12,7 @@ from balsadb.client.recipes.tasks import AsyncSteps
 from balsadb.client.recipes.threads import BlockingSteps
 from balsadb.errors import CommandError, NotApplied, OutcomeUnknown
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.protocol.reply import Blocked, ErrorReply
+from balsadb.protocol.reply import Blocked, ErrorReply
 from client.recipes.oracle.scheduler import Loop, settle, simulated
 from kv.conftest import at_level, words
 from kv.old_batches import encode_batch

@@ -9,9 +9,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Reply, SetReply, Status, Verbatim
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.kv.state.ownership import UNSPLIT
+from balsadb.protocol.reply import ErrorReply, MapReply, NullArray, Reply, SetReply, Status, Verbatim
 from balsadb.raft.types import Configuration, Member
 from balsadb.server.clients.commands import ClientState, NodeStatus, run
 from balsadb.server.clients.commands.client import describe

@@ -23,9 +23,9 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.kv.state.ownership import UNSPLIT
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 from balsadb.raft.types import Configuration, Member
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from redis._parsers.helpers import parse_sentinel_masters, parse_sentinel_slaves_and_sentinels
 
-from balsadb.kv.protocol.reply import Publication
+from balsadb.protocol.reply import Publication
 from balsadb.server.clients.commands.sentinel import MasterWatch, awaits_leader, watched
 
 CLUSTER_ID = b"00112233445566778899aabbccddeeff"

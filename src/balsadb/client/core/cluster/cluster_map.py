@@ -20,7 +20,7 @@ from balsadb.client.core.cluster.hello import Hello, Origin, ShardRow
 from balsadb.client.core.cluster.lineage import Sightings
 from balsadb.client.core.cluster.unanswered import Unanswered
 from balsadb.client.protocol.history import History
-from balsadb.kv.protocol.hash_slots import SLOTS
+from balsadb.protocol.hash_slots import SLOTS
 
 MEMBERS_MAX: Final = 64
 """A member list longer than this is ignored as implausible."""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from balsadb.client.core.call import Address
-from balsadb.kv.protocol.hash_slots import SLOTS
+from balsadb.protocol.hash_slots import SLOTS
 
 
 class Origin(NamedTuple):

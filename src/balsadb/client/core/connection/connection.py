@@ -43,7 +43,7 @@ from balsadb.client.protocol.handshake import (
 )
 from balsadb.client.protocol.history import History
 from balsadb.errors import InvariantError, ProtocolError
-from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, Reply
+from balsadb.protocol.reply import OK, QUEUED, ErrorReply, Reply
 from balsadb.resp.decode import ReplyParser
 from balsadb.resp.frames import ReplyFramer, decode_frame
 

@@ -23,8 +23,8 @@ from balsadb.client.core.connection.events import (
 )
 from balsadb.client.protocol.error_classes import TEMPORARY, judge, judge_tagged
 from balsadb.errors import AuthenticationError, CommandError
-from balsadb.kv.protocol.errors import CROSS_SLOT
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.errors import CROSS_SLOT
+from balsadb.protocol.reply import ErrorReply
 from balsadb.util.address import format_address
 
 _GOODBYE: Final = b"BYE "

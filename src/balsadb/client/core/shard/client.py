@@ -36,7 +36,7 @@ from balsadb.client.protocol.encoding import Kind
 from balsadb.client.protocol.error_classes import TEMPORARY, ErrorClass
 from balsadb.client.protocol.handshake import Handshake
 from balsadb.errors import OutcomeUnknown, ProtocolError
-from balsadb.kv.protocol.command_slots import NO_SLOT
+from balsadb.protocol.command_slots import NO_SLOT
 
 TLS_ALERT: Final = b"\x15\x03"
 """The first bytes of a TLS alert, which a TLS server may send in reply to plaintext."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 from balsadb.client.core.cluster.cluster_map import Shard
 from balsadb.client.core.cluster.cursor import Cursor
 from balsadb.client.protocol.administration import changes_shard, limited_databases
-from balsadb.kv.protocol.command_slots import upper_name
+from balsadb.protocol.command_slots import upper_name
 
 
 def check_shard(commands: list[list[bytes]], cursor: Cursor) -> str:

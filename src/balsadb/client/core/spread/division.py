@@ -13,7 +13,7 @@ from balsadb.client.core.call import Random
 from balsadb.client.core.cluster.cluster_map import Spread
 from balsadb.client.protocol.command_table import has_wrong_arity, specs_of
 from balsadb.client.protocol.encoding import UNKNOWN_SLOT, Command, Kind, transaction, unchecked
-from balsadb.kv.protocol.command_slots import (
+from balsadb.protocol.command_slots import (
     COMBINED,
     DIVISIBLE,
     MANY_SLOTS,
@@ -25,9 +25,9 @@ from balsadb.kv.protocol.command_slots import (
     slot_of_transaction,
     upper_name,
 )
-from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
-from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.kv.protocol.wrappers import SLOTS_READ, SLOTS_WRITE, unwrap_once, unwrap_slots
+from balsadb.protocol.hash_slots import SLOTS, key_slot
+from balsadb.protocol.reply import ErrorReply
+from balsadb.protocol.wrappers import SLOTS_READ, SLOTS_WRITE, unwrap_once, unwrap_slots
 from balsadb.resp.frames import ReplyFramer
 
 type _Argv = list[bytes]

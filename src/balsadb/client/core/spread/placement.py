@@ -21,8 +21,8 @@ from balsadb.client.core.spread.whole import Whole
 from balsadb.client.protocol.encoding import Command
 from balsadb.client.protocol.handshake import Handshake
 from balsadb.errors import CommandError
-from balsadb.kv.protocol.command_slots import MANY_SLOTS, NO_SLOT
-from balsadb.kv.protocol.errors import CROSS_SLOT
+from balsadb.protocol.command_slots import MANY_SLOTS, NO_SLOT
+from balsadb.protocol.errors import CROSS_SLOT
 
 UNSPREAD: Final = Spread((0,), False)
 

@@ -10,13 +10,13 @@ from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import Final
 
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
 from balsadb.kv.search.aggregation.packed_rows import page_of
 from balsadb.kv.search.aggregation.values import MEMORY_BYTES_MAX
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.types.long_lists import total_length
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 
 COUNT: Final = 1_000
 """The rows of a page, by default."""

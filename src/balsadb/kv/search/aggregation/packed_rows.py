@@ -9,12 +9,12 @@ from typing import Final
 import msgspec
 
 from balsadb.kv.documents.scratch import Scratch
-from balsadb.kv.protocol.reply import ByProtocol, MapReply, Reply, Streamed
 from balsadb.kv.search.aggregation.values import Values, shown
 from balsadb.kv.search.results import PAIR_BYTES, RESULT_BYTES, named_fields, resp3_reply
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import total_length
+from balsadb.protocol.reply import ByProtocol, MapReply, Reply, Streamed
 
 _CHUNK_BYTES: Final = 32 * 1024
 """A chunk of a streamed reply ends with the row with which it takes about this much memory."""

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.search.aggregation.cursors import COUNT, IDLE_MS_MAX, open_cursor
 from balsadb.kv.search.aggregation.expressions import Expression, parse_expression
 from balsadb.kv.search.aggregation.packed_rows import pack_row, page_of
@@ -24,6 +23,7 @@ from balsadb.kv.search.scanner import Scanner
 from balsadb.kv.search.schema import NUMERIC
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.store.pages import HASH
+from balsadb.protocol.reply import Reply
 
 STEPS_MAX: Final = 64
 _KEY: Final = b"__key"

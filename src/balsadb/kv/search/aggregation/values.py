@@ -7,12 +7,12 @@ from functools import cached_property
 from math import isnan
 from typing import Any, Final
 
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.protocol.scores import parse_score
 from balsadb.kv.search.arguments import search_error
 from balsadb.kv.search.content import number_text
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.long_lists import derive
+from balsadb.protocol.reply import Reply
 
 type Value = "float | bytes | Items | None"
 type Values = dict[bytes, Value]

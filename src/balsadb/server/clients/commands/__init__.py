@@ -16,8 +16,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from balsadb.kv.protocol.errors import unknown_command
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.errors import unknown_command
+from balsadb.protocol.reply import Reply
 from balsadb.server.clients.commands import connection, refused, saving
 from balsadb.server.clients.commands.acl import ACL
 from balsadb.server.clients.commands.clerk import CLERK

@@ -8,9 +8,9 @@ from typing import Final
 from balsadb.kv.apply.permissions import commands_of
 from balsadb.kv.commands.spec import CATEGORIES
 from balsadb.kv.commands.table import COMMANDS
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER, unknown_command, wrong_arity
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
+from balsadb.protocol.errors import NOT_AN_INTEGER, unknown_command, wrong_arity
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.clients.commands.subcommands import Container, fits
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState

@@ -10,9 +10,9 @@ from functools import partial
 from os import urandom
 from typing import Final
 
-from balsadb.kv.protocol.errors import SYNTAX_ERROR
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply
+from balsadb.protocol.errors import SYNTAX_ERROR
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import OK, ErrorReply, Reply
 from balsadb.server.clients.commands.cluster import slot_ranges
 from balsadb.server.clients.commands.pubsub import ADDING, SUBSCRIBING
 from balsadb.server.clients.commands.subcommands import Container

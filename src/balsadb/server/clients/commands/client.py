@@ -7,9 +7,9 @@ from typing import Final
 
 from balsadb.kv.commands.arguments import take_timeout_ms
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, CommandFailed, wrong_arity
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Verbatim
+from balsadb.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, CommandFailed, wrong_arity
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import OK, ErrorReply, Reply, Verbatim
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.tracking import caching, get_redirection, tracking, tracking_info
 from balsadb.server.clients.commands.view import NodeView

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER
-from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply, Verbatim
+from balsadb.protocol.errors import NOT_AN_INTEGER
+from balsadb.protocol.hash_slots import SLOTS, key_slot
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import ErrorReply, MapReply, Reply, Verbatim
 from balsadb.raft.types import NO_NODE
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.topology import Group, Site, groups, redis_id

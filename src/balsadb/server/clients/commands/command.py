@@ -7,10 +7,10 @@ from typing import Final
 
 from balsadb.kv.commands.describe import describe, describe_subcommand
 from balsadb.kv.commands.table import COMMANDS, Command, Subcommand, lookup
-from balsadb.kv.protocol.errors import SYNTAX_ERROR
-from balsadb.kv.protocol.glob import Glob
-from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.reply import ErrorReply, MapReply, Reply, SetReply, Status
+from balsadb.protocol.errors import SYNTAX_ERROR
+from balsadb.protocol.glob import Glob
+from balsadb.protocol.key_specs import key_places
+from balsadb.protocol.reply import ErrorReply, MapReply, Reply, SetReply, Status
 from balsadb.server.clients.commands.subcommands import Container, full_name
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState

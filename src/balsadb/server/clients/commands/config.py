@@ -11,14 +11,14 @@ from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from balsadb.kv.commands.config import CONFIG_SET, EVENTS
-from balsadb.kv.protocol.errors import SYNTAX_ERROR
 from balsadb.kv.protocol.event_classes import FOLLOWED, parse_classes, show_classes
-from balsadb.kv.protocol.glob import Glob, is_literal
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.kv.protocol.setting_types import BadSettingError, Number
 from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, DERIVED, HIDDEN
 from balsadb.kv.state.memory_limits import DATABASE_SETTINGS
 from balsadb.kv.store.databases import DATABASES
+from balsadb.protocol.errors import SYNTAX_ERROR
+from balsadb.protocol.glob import Glob, is_literal
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.clients.commands import statistics
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.topology import split_address

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.commands.databases import database_number
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, CommandFailed, wrong_arity
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
+from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed, wrong_arity
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.auth.passwords import WRONG_PASSWORD
 from balsadb.server.clients.commands.client import SETNAME_REFUSAL, is_name
 from balsadb.server.clients.commands.listening import NO_TRACKING

@@ -10,9 +10,9 @@ from collections.abc import Callable, Mapping
 from itertools import zip_longest
 from typing import Final
 
-from balsadb.kv.protocol.errors import wrong_arity
-from balsadb.kv.protocol.reply import Reply, Verbatim
 from balsadb.kv.state.memory_limits import POLICY
+from balsadb.protocol.errors import wrong_arity
+from balsadb.protocol.reply import Reply, Verbatim
 from balsadb.raft.types import NO_NODE, Configuration, NodeId
 from balsadb.server.clients.commands import sentinel, statistics
 from balsadb.server.clients.commands.connection import REDIS_MODE, REDIS_VERSION

@@ -11,10 +11,10 @@ from collections.abc import Iterable
 from typing import Final
 
 from balsadb.kv.commands.pubsub import SENTINEL_CHANNELS
-from balsadb.kv.protocol.command_slots import CHANNELS_SLOT, MANY_SLOTS, NO_SLOT, joined, slot_of_keys
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.shard_map import Shard
 from balsadb.kv.state.ownership import Ownership
+from balsadb.protocol.command_slots import CHANNELS_SLOT, MANY_SLOTS, NO_SLOT, joined, slot_of_keys
+from balsadb.protocol.reply import ErrorReply
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.subscriptions import Kind
 

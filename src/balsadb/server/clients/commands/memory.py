@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import SYNTAX_ERROR
-from balsadb.kv.protocol.reply import MapReply, Reply, Verbatim
+from balsadb.protocol.errors import SYNTAX_ERROR
+from balsadb.protocol.reply import MapReply, Reply, Verbatim
 from balsadb.server.clients.commands.statistics import Fields
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.view import NodeView

@@ -5,9 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from balsadb.kv.protocol.errors import wrong_arity
-from balsadb.kv.protocol.glob import Glob
-from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply
+from balsadb.protocol.errors import wrong_arity
+from balsadb.protocol.glob import Glob
+from balsadb.protocol.reply import ErrorReply, MultiReply, Reply
 from balsadb.server.clients.commands.listening import is_relayed, refuse_channels
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.view import NodeView

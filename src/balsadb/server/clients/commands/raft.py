@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.clients.commands import shards
 from balsadb.server.clients.commands.facts import Facts, member_facts, node_facts
 from balsadb.server.clients.commands.subcommands import Container

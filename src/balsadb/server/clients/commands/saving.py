@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import SYNTAX_ERROR, wrong_arity
-from balsadb.kv.protocol.reply import ErrorReply, Reply, Status
+from balsadb.protocol.errors import SYNTAX_ERROR, wrong_arity
+from balsadb.protocol.reply import ErrorReply, Reply, Status
 from balsadb.server.clients.commands.info import last_backup_s
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import ErrorReply, MapReply, NullArray, Publication, Reply, Status
+from balsadb.protocol.errors import NOT_AN_INTEGER
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import ErrorReply, MapReply, NullArray, Publication, Reply, Status
 from balsadb.raft.types import NO_NODE, NodeId
 from balsadb.server.clients.commands.subcommands import Container, Handler
 from balsadb.server.clients.commands.topology import Site, redis_id, sees_sentinel, sites, stand_in

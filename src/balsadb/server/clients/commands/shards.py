@@ -9,8 +9,8 @@ from typing import Final
 import msgspec
 
 from balsadb.kv.commands.table import specs_of
-from balsadb.kv.protocol.reply import Reply
 from balsadb.kv.store.databases import DATABASES
+from balsadb.protocol.reply import Reply
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import word

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.errors import SYNTAX_ERROR
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, Verbatim
+from balsadb.protocol.errors import SYNTAX_ERROR
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply, Verbatim
 from balsadb.server.clients.commands.subcommands import Container
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState

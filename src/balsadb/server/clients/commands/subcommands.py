@@ -11,8 +11,8 @@ from typing import Final
 
 from balsadb.kv.commands.subcommands import help_of
 from balsadb.kv.commands.table import COMMANDS, Subcommand
-from balsadb.kv.protocol.errors import wrong_arity
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.errors import wrong_arity
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.replies import shown, word

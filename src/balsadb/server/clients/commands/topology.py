@@ -13,8 +13,8 @@ from typing import Final
 import msgspec
 
 from balsadb.errors import UsageError
-from balsadb.kv.protocol.hash_slots import SLOTS
 from balsadb.kv.protocol.shard_map import ShardMap
+from balsadb.protocol.hash_slots import SLOTS
 from balsadb.raft.types import NO_NODE, Index, NodeId
 from balsadb.server.clients.commands.view import NodeStatus
 from balsadb.server.clients.context.client_state import ClientState

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from balsadb.kv.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, CommandFailed
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply
+from balsadb.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, CommandFailed
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply, SetReply
 from balsadb.server.clients.commands.listening import NO_TRACKING
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState, Mode, TrackingState

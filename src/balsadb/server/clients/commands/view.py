@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
-from balsadb.kv.protocol.reply import ErrorReply, Reply
 from balsadb.kv.state.ownership import Crossings, Ownership, SlotTraffic
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.raft.types import NO_NODE, Configuration, Index, Millis, NodeId, Term
 from balsadb.server.clients.context.client_state import ClientState
 

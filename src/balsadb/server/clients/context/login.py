@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 
 NO_PASSWORD: Final = ErrorReply(
     b"ERR AUTH <password> called without any password configured for the default user. "

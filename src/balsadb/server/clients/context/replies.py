@@ -6,8 +6,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from balsadb.kv.protocol import errors as refusals
-from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply, Status
+from balsadb.protocol import errors as refusals
+from balsadb.protocol.reply import ErrorReply, MultiReply, Reply, Status
 from balsadb.resp import parser
 
 PONG: Final = Status(b"PONG")

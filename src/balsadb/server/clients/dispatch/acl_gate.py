@@ -14,8 +14,8 @@ from typing import Final
 
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.reply import OK, ErrorReply, Reply, Status
-from balsadb.kv.protocol.wrappers import unwrap_once
+from balsadb.protocol.reply import OK, ErrorReply, Reply, Status
+from balsadb.protocol.wrappers import unwrap_once
 from balsadb.server.auth.accounts import Accounts
 from balsadb.server.auth.passwords import DEFAULT, NO_USER
 from balsadb.server.clients.commands.connection import read_login

@@ -10,11 +10,12 @@ from typing import Final
 from balsadb.kv.commands.crossing import changes_catalog
 from balsadb.kv.commands.raft import BARRIER
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
-from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC, RUN_AS
-from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Reply
-from balsadb.kv.protocol.wrappers import (
+from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
+from balsadb.protocol.reply import ErrorReply, MultiReply, Reply
+from balsadb.protocol.wrappers import (
     EXEC_READ,
     OWN_SLOTS,
+    RUN_AS,
     SLOTS_READ,
     SLOTS_WRITE,
     inner_name,

@@ -13,10 +13,10 @@ from typing import Final
 from balsadb.kv.apply.runners import refuse_once
 from balsadb.kv.commands.table import COMMANDS, Kind, lookup, wrong_arity
 from balsadb.kv.protocol.batch import EXEC
-from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, NOT_ONCE
-from balsadb.kv.protocol.limits import SHOWN_BYTES_MAX
-from balsadb.kv.protocol.reply import ErrorReply
-from balsadb.kv.protocol.wrappers import inner_name, unwrap_once
+from balsadb.protocol.errors import EXEC_WITHOUT_MULTI, NOT_ONCE
+from balsadb.protocol.limits import SHOWN_BYTES_MAX
+from balsadb.protocol.reply import ErrorReply
+from balsadb.protocol.wrappers import inner_name, unwrap_once
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.resp.parser import NO_MEMORY
 from balsadb.server.auth.passwords import DEFAULT

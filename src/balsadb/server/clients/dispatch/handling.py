@@ -6,8 +6,7 @@ from typing import Final
 
 from balsadb.kv.apply.runners import ANY_COUNT, INSIDE
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
-from balsadb.kv.protocol.batch import ONCE
-from balsadb.kv.protocol.wrappers import HEADER_ARGUMENTS
+from balsadb.protocol.wrappers import HEADER_ARGUMENTS, ONCE
 from balsadb.replica.requests.request import RequestKind
 
 

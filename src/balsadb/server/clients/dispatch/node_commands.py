@@ -16,9 +16,9 @@ from balsadb.kv.apply.splitting import SHARD
 from balsadb.kv.commands import memory
 from balsadb.kv.commands.raft import BARRIER
 from balsadb.kv.commands.table import COMMANDS, Command
-from balsadb.kv.protocol.errors import SYNTAX_ERROR
-from balsadb.kv.protocol.reply import OK, Reply, Status
-from balsadb.kv.protocol.wrappers import OWN_SLOTS, SLOTS_READ
+from balsadb.protocol.errors import SYNTAX_ERROR
+from balsadb.protocol.reply import OK, Reply, Status
+from balsadb.protocol.wrappers import OWN_SLOTS, SLOTS_READ
 from balsadb.replica.cluster.changes import STANDBY_WITH_SHARDS
 from balsadb.replica.requests.relayed import AWAIT_SUBSCRIPTIONS
 from balsadb.server.clients.commands import acl, run

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 
 from balsadb.kv.commands.config import CONFIG_SET
-from balsadb.kv.protocol.reply import OK, ErrorReply, MapReply, Reply
+from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.clients.commands import run
 from balsadb.server.clients.commands.config import parameters_of, replicated_values
 from balsadb.server.clients.commands.view import NodeView

@@ -12,11 +12,11 @@ from balsadb.kv.commands import memory
 from balsadb.kv.commands.subcommands import subcommand_of
 from balsadb.kv.commands.table import Command, Kind
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
-from balsadb.kv.protocol.command_slots import NO_REVISION
-from balsadb.kv.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed, too_large
-from balsadb.kv.protocol.numbers import is_database
-from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
-from balsadb.kv.protocol.wrappers import is_once, unwrap_once, wrap_transaction
+from balsadb.protocol.command_slots import NO_REVISION
+from balsadb.protocol.errors import EXEC_WITHOUT_MULTI, CommandFailed, too_large
+from balsadb.protocol.numbers import is_database
+from balsadb.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
+from balsadb.protocol.wrappers import is_once, unwrap_once, wrap_transaction
 from balsadb.server.clients.commands import run
 from balsadb.server.clients.commands.view import NodeView
 from balsadb.server.clients.context.client_state import ClientState

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.replica.requests.refusals import is_retryable
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.auth.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.fan_out import Unencoded
 

@@ -17,8 +17,8 @@ import asyncio
 from functools import partial
 from typing import Final, cast
 
-from balsadb.kv.protocol.errors import ViewClosed
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.errors import ViewClosed
+from balsadb.protocol.reply import ErrorReply
 from balsadb.replica.reads.confirmation import unwrap
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 from balsadb.server.auth.logins import Attempt

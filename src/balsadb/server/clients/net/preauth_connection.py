@@ -11,7 +11,7 @@ import asyncio
 from typing import Final, cast
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
 from balsadb.server.auth.logins import FAILURES_PER_CONNECTION_MAX, Attempt, Logins

@@ -7,9 +7,9 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from balsadb.kv.protocol.errors import CommandFailed
-from balsadb.kv.protocol.reply import ErrorReply, Publication, Reply
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
+from balsadb.protocol.errors import CommandFailed
+from balsadb.protocol.reply import ErrorReply, Publication, Reply
 from balsadb.raft.types import NodeId
 from balsadb.replica.messages import SubscriberReport
 from balsadb.replica.replica import Replica

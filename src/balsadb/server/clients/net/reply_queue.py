@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.replica.requests.request import Request, RequestKind
 from balsadb.resp.encode import encode_pieces, encode_short
 from balsadb.server.clients.commands.pubsub import SUBSCRIBING, delays_subscribing

@@ -10,9 +10,9 @@ from typing import Final
 
 from balsadb.kv.apply.permissions import Permissions, name_of
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.errors import NO_CHANNEL_PERMISSION, NO_DATABASE_PERMISSION, NO_KEY_PERMISSION
-from balsadb.kv.protocol.reply import ErrorReply
 from balsadb.kv.protocol.setting_types import Number
+from balsadb.protocol.errors import NO_CHANNEL_PERMISSION, NO_DATABASE_PERMISSION, NO_KEY_PERMISSION
+from balsadb.protocol.reply import ErrorReply
 from balsadb.server.clients.context.client_state import ClientState
 
 ENTRIES: Final = Number(128)

@@ -7,7 +7,7 @@ from itertools import chain
 from operator import itemgetter
 from typing import Final
 
-from balsadb.kv.protocol.reply import Publication, Push, Reply
+from balsadb.protocol.reply import Publication, Push, Reply
 from balsadb.resp.encode import encode_pieces, encode_reply
 
 PIECE_BYTES: Final = 32 * 1024

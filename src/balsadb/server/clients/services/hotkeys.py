@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.errors import USES_NOT_COUNTED
-from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.reply import Reply
-from balsadb.kv.protocol.wrappers import unwrap_once
+from balsadb.protocol.errors import USES_NOT_COUNTED
+from balsadb.protocol.key_specs import key_places
+from balsadb.protocol.reply import Reply
+from balsadb.protocol.wrappers import unwrap_once
 
 KEYS_MAX: Final = 10_000
 """Keys in each of the two tables of access counts, a young and an old one. An access copies a key's count to

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from operator import attrgetter
 from typing import Final
 
-from balsadb.kv.protocol.glob import Glob
+from balsadb.protocol.glob import Glob
 
 GRAM_BYTES: Final = 4
 _CLASS_OR_ESCAPE: Final = re.compile(rb"[\[\\]")

@@ -11,9 +11,9 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from balsadb.kv.protocol.numbers import integer
-from balsadb.kv.protocol.reply import ErrorReply, MultiReply, Publication, Push, Reply, Status
 from balsadb.kv.protocol.shard_map import Shard
+from balsadb.protocol.numbers import integer
+from balsadb.protocol.reply import ErrorReply, MultiReply, Publication, Push, Reply, Status
 from balsadb.raft.types import Index
 from balsadb.replica.replica import Replica
 from balsadb.server.clients.context.client_state import ClientState

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsadb.kv.commands.raft import BARRIER
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 
 

@@ -11,8 +11,8 @@ from typing import Final
 from balsadb.kv.commands.spec import Command
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.wrappers import unwrap_once, unwrap_run_as
+from balsadb.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.wrappers import unwrap_once, unwrap_run_as
 from balsadb.server.telemetry.counters import ASKED_AS
 
 REDACTED: Final = b"(redacted)"

@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from time import perf_counter_ns
 from typing import Final, NamedTuple
 
-from balsadb.kv.protocol.wrappers import EXEC_READ, inner_name, unwrap_transactions
 from balsadb.kv.state.observations import Stopwatch
+from balsadb.protocol.wrappers import EXEC_READ, inner_name, unwrap_transactions
 from balsadb.replica.requests.request import Request
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.context.settings import SLOW_COMMANDS, SLOWER_THAN_US

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
-from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX
-from balsadb.kv.protocol.reply import Publication
+from balsadb.protocol.glob import PATTERN_BYTES_MAX
+from balsadb.protocol.reply import Publication
 from balsadb.raft.types import NodeId
 from balsadb.replica.messages import CHANNEL_BYTES_MAX, SubscriberReport
 from balsadb.server.clients.services.patterns import Patterns

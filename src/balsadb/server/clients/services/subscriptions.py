@@ -20,10 +20,10 @@ from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
 from typing import Final, cast
 
-from balsadb.kv.protocol.errors import PATTERN_TOO_LONG
-from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX
-from balsadb.kv.protocol.reply import ErrorReply, Publication, Push, Reply
 from balsadb.kv.state.ownership import Crossings
+from balsadb.protocol.errors import PATTERN_TOO_LONG
+from balsadb.protocol.glob import PATTERN_BYTES_MAX
+from balsadb.protocol.reply import ErrorReply, Publication, Push, Reply
 from balsadb.resp.encode import encode_reply
 from balsadb.server.clients.context.client_state import ClientState
 from balsadb.server.clients.services.fan_out import FanOut, Unencoded

@@ -17,9 +17,9 @@ from typing import Final
 
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
-from balsadb.kv.protocol.key_specs import key_places
-from balsadb.kv.protocol.reply import Push, Reply
-from balsadb.kv.protocol.wrappers import unwrap_run_as, unwrap_transactions
+from balsadb.protocol.key_specs import key_places
+from balsadb.protocol.reply import Push, Reply
+from balsadb.protocol.wrappers import unwrap_run_as, unwrap_transactions
 from balsadb.raft.types import Index
 from balsadb.replica.applying.touched import Touched
 from balsadb.replica.requests.request import Request, RequestKind

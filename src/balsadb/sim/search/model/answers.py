@@ -6,7 +6,7 @@ from fnmatch import fnmatchcase
 from math import inf, isclose
 from typing import Any, NamedTuple
 
-from balsadb.kv.protocol.reply import ByProtocol, ErrorReply
+from balsadb.protocol.reply import ByProtocol, ErrorReply
 from balsadb.sim.search.model.corpus import Corpus
 from balsadb.sim.search.model.options import parse_options
 from balsadb.sim.search.model.query import Query

@@ -6,9 +6,9 @@ from bisect import bisect_right
 
 from balsadb.kv.apply.machine import Outcome
 from balsadb.kv.commands.keys import type_of
-from balsadb.kv.protocol.reply import Publication
 from balsadb.kv.store.key_encoding import in_generation, quoted
 from balsadb.kv.store.records import VALUE, Record
+from balsadb.protocol.reply import Publication
 from balsadb.raft.types import Index, NodeId
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.watched import Reference

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from balsadb.kv.protocol.reply import KeyedReply, Pairs, Reply
+from balsadb.protocol.reply import KeyedReply, Pairs, Reply
 
 DATABASE: Final = 3
 OTHER_DATABASE: Final = 4

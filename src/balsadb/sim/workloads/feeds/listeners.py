@@ -9,7 +9,7 @@ import random
 from collections.abc import Sequence
 from typing import Final, cast
 
-from balsadb.kv.protocol.reply import Publication
+from balsadb.protocol.reply import Publication
 from balsadb.raft.types import Index, NodeId
 from balsadb.resp.decode import ReplyParser
 from balsadb.server.clients.context.client_state import ClientState

@@ -19,7 +19,7 @@ from balsadb.client.core.router import Router
 from balsadb.client.failover.connection import FailoverConnection
 from balsadb.client.failover.policy import Policy
 from balsadb.client.failover.state import ConnectionState
-from balsadb.kv.protocol.reply import Publication
+from balsadb.protocol.reply import Publication
 from balsadb.raft.types import NodeId
 from balsadb.resp.frames import decode_frame
 from balsadb.server.clients.services.subscriptions import WORDS, Kind

@@ -8,7 +8,7 @@ from math import ceil
 from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
-from balsadb.kv.protocol.reply import ErrorReply, NullArray
+from balsadb.protocol.reply import ErrorReply, NullArray
 from balsadb.raft.types import NodeId
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import LivenessViolation, SafetyViolation

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
-from balsadb.kv.protocol.batch import RUN_AS
-from balsadb.kv.protocol.reply import ErrorReply, Status
 from balsadb.kv.state.change_feed import HISTORY_BYTES_MAX
+from balsadb.protocol.reply import ErrorReply, Status
+from balsadb.protocol.wrappers import RUN_AS
 from balsadb.raft.types import Index
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import LivenessViolation, SafetyViolation

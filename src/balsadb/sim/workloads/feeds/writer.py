@@ -13,7 +13,7 @@ from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
 from balsadb.kv.protocol.batch import EXEC
-from balsadb.kv.protocol.reply import ErrorReply, NullArray, PublishCount
+from balsadb.protocol.reply import ErrorReply, NullArray, PublishCount
 from balsadb.replica.requests.request import Command, ConnectionOrder, Request, RequestKind
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.views import ServerView, WorldView

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from math import inf
 from typing import Protocol
 
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.reply import Reply
 from balsadb.sim.faults import FaultPlan
 from balsadb.sim.workloads.proxy.book import Book
 from balsadb.sim.workloads.proxy.server import SimulatedProxy

@@ -6,7 +6,7 @@ from collections import Counter
 from enum import Enum
 from typing import NamedTuple, Protocol
 
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.reply import Reply
 from balsadb.sim.checkers.ledger import SEPARATOR
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.workloads.probes import signed

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from balsadb.kv.protocol.reply import Reply
+from balsadb.protocol.reply import Reply
 from balsadb.proxy.client import ProxyClient
 from balsadb.proxy.clients import Clients
 from balsadb.resp.decode import ReplyParser, encode_command

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable
 from math import inf
 
-from balsadb.kv.protocol.reply import ErrorReply, Reply
+from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.sim.workloads.proxy.connection import Connection
 from balsadb.sim.workloads.proxy.server import SimulatedProxy
 

@@ -6,8 +6,8 @@ import random
 from collections.abc import Callable, Generator
 from typing import Any
 
-from balsadb.kv.protocol import errors
-from balsadb.kv.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
+from balsadb.protocol import errors
+from balsadb.protocol.reply import OK, QUEUED, ErrorReply, NullArray, Reply
 from balsadb.replica.requests import refusals
 from balsadb.sim.checkers.order import OrderChecker
 from balsadb.sim.checkers.witness import Effect

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from balsadb.kv.protocol.limits import DATABASES, SEQUENCE_MAX
+from balsadb.protocol.limits import DATABASES, SEQUENCE_MAX
 
 if TYPE_CHECKING:
     from mypy_extensions import i64

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX, Glob, is_literal
-from kv.protocol.reference_glob import matches
+from balsadb.protocol.glob import PATTERN_BYTES_MAX, Glob, is_literal
+from protocol.reference_glob import matches
 
 PATTERNS = st.lists(
     st.sampled_from(

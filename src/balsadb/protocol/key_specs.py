@@ -17,8 +17,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.numbers import integer
+from balsadb.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.numbers import integer
 
 
 @dataclass(eq=False, frozen=True)

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
-from balsadb.kv.protocol.key_specs import KeySpec, key_places
-from balsadb.kv.protocol.limits import NAME_BYTES_MAX
-from balsadb.kv.protocol.wrappers import SLOTS_READ, SLOTS_WRITE
+from balsadb.protocol.hash_slots import SLOTS, key_slot
+from balsadb.protocol.key_specs import KeySpec, key_places
+from balsadb.protocol.limits import NAME_BYTES_MAX
+from balsadb.protocol.wrappers import SLOTS_READ, SLOTS_WRITE
 
 NO_SLOT: Final = -1
 MANY_SLOTS: Final = -2

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.errors import LocalFault
-from balsadb.kv.protocol.glob import PATTERN_BYTES_MAX
-from balsadb.kv.protocol.limits import (
+from balsadb.protocol.glob import PATTERN_BYTES_MAX
+from balsadb.protocol.limits import (
     KEY_BYTES_MAX,
     SESSION_NONCE_BYTES_MAX,
     SESSION_TTL_MS_MAX,
@@ -17,7 +17,7 @@ from balsadb.kv.protocol.limits import (
     USERS_BYTES_MAX,
     USERS_MAX,
 )
-from balsadb.kv.protocol.reply import ErrorReply
+from balsadb.protocol.reply import ErrorReply
 
 
 class ViewClosed(LocalFault):

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from redis.crc import key_slot as redis_key_slot
 
-from balsadb.kv.protocol.hash_slots import SLOTS, key_slot
+from balsadb.protocol.hash_slots import SLOTS, key_slot
 
 
 @pytest.mark.parametrize(

@@ -18,8 +18,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from balsadb.kv.protocol.batch import ONCE, RUN_AS
-
+ONCE: Final = b"ONCE"
+"""The name of the command that wraps another command to run it exactly once in a session."""
+RUN_AS: Final = b"ACL.AS"
+"""The internal command that wraps a read by a user other than `default`, or outside database 0: `ACL.AS name
+born database command [argument ...]`, where `born` is the log index at which the user was created. It never
+appears in the log."""
 HEADER_ARGUMENTS: Final = 4
 """Number of arguments before the wrapped command, in both ONCE and ACL.AS."""
 

@@ -1,4 +1,4 @@
-"""A glob matcher that compares one byte at a time, as a reference for `kv.protocol.glob`."""
+"""A glob matcher that compares one byte at a time, as a reference for `protocol.glob`."""
 
 from __future__ import annotations
 

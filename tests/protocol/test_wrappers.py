@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.protocol.wrappers import inner_name, run_as_database, unwrap_once, unwrap_run_as
+from balsadb.protocol.wrappers import inner_name, run_as_database, unwrap_once, unwrap_run_as
 
 
 @pytest.mark.parametrize("name", [b"ONCE", b"once", b"OnCe"])
