@@ -35,7 +35,7 @@ HOT = (
     "client/protocol/error_classes.py",
     "client/protocol/operations.py",
     "kv/apply/*.py",
-    "kv/commands/*.py",
+    "kv/commands/**/*.py",
     "kv/documents/document.py",
     "kv/documents/selection.py",
     "kv/protocol/*.py",
@@ -126,9 +126,12 @@ COLD = {
     "client/core/cluster": "cluster_map hello lineage",
     "client/failover": "errors",
     "kv/apply": "notifications owners",
-    "kv/commands": "acl changes cluster config connection copy data_types databases define describe dump "
-    "functions json_edits json_keys json_reads json_writes lcs memory raft search sentinel server slots "
-    "stream_info subcommands transactions value_copies wait",
+    "kv/commands": "define describe functions search subcommands transactions",
+    "kv/commands/json": "edits keys reads writes",
+    "kv/commands/keys": "changes copy data_types databases dump memory slots value_copies",
+    "kv/commands/node": "acl cluster config connection raft sentinel server wait",
+    "kv/commands/streams": "info",
+    "kv/commands/strings": "lcs",
     "kv/protocol": "event_classes setting_types",
     "kv/state": "libraries search_cache",
     "kv/store": "memory_backend",
@@ -287,7 +290,7 @@ def compile_modules(source: Path, home: Path, profile_guided: bool) -> list[Path
     shutil.copytree(source, home / "src", ignore=shutil.ignore_patterns("__pycache__", "*.so"))
     with chdir(home / "src"):
         modules = hot_modules(Path())
-        for path in Path("balsadb/kv/commands").glob("*.py"):
+        for path in Path("balsadb/kv/commands").rglob("*.py"):
             path.write_text(with_summaries(path.read_text("utf-8")), "utf-8")
         say(f"translating {len(modules)} modules to C; the whole build takes some minutes")
         options = ["--config-file=", "--ignore-missing-imports", "--follow-imports=silent"]

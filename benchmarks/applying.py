@@ -16,7 +16,7 @@ from itertools import cycle
 from typing import NamedTuple
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.features import NEWEST

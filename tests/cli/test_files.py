@@ -16,7 +16,7 @@ from balsadb.cli.backup.source import find_http_ports
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.client.tools.contact import Contact
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.raft.configuration import encode_configuration
 from balsadb.raft.entry import encode_entry
 from balsadb.raft.types import EntryKind, HardState

@@ -41,7 +41,7 @@ def _bug(space, argv):
 def buggy_command(directory: Path) -> list[str]:
     """Make the copy in a directory; return the command of `LocalCluster` that serves from it."""
     shutil.copytree(SOURCE, directory / "balsadb")
-    path = directory / "balsadb/kv/commands/strings.py"
+    path = directory / "balsadb/kv/commands/strings/values.py"
     text = path.read_text()
     for name in "append", "strlen":
         text, count = re.subn(

@@ -5,8 +5,8 @@ import random
 import pytest
 
 from balsadb.kv.apply.eviction import EVICT, MEASURE
-from balsadb.kv.commands.config import CONFIG_SET
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.config import CONFIG_SET
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from fuzz.commands.machines import Machines
 from fuzz.commands.steps import START_MS, Do, Step
 

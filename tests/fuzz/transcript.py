@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.search.text import lower_case

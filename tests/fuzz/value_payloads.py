@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.rdb.loading import VALKEY_HASH

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from balsadb.kv.apply.machine import SEQUENCE_GAP, Outcome, StateMachine
-from balsadb.kv.commands.raft import RAISE_LEVEL, raise_level
+from balsadb.kv.commands.node.raft import RAISE_LEVEL, raise_level
 from balsadb.kv.protocol.batch_types import Caller
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.store.checkpoint import Checkpoint

@@ -31,7 +31,7 @@ BREACHES = {
         "was lost",
         (
             Edit(
-                "kv.commands.strings:append",
+                "kv.commands.strings.values:append",
                 'return overwrite(space, argv[1], former, size, argv[2], b"append") or',
                 'return (size != 50 and overwrite(space, argv[1], former, size, argv[2], b"append")) or',
             ),

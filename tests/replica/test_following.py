@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.commands.changes import NOT_KEPT
+from balsadb.kv.commands.keys.changes import NOT_KEPT
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.state import change_feed
 from balsadb.protocol.reply import ErrorReply

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from balsadb.kv.commands import table
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import decode_batch, encode_batch
 from balsadb.kv.protocol.features import NEWEST, OLDEST_SERVED, features_at, first_release
 from balsadb.protocol.reply import OK

@@ -6,7 +6,7 @@ from itertools import count
 
 import pytest
 
-from balsadb.kv.commands.raft import DIGEST_ABORTED
+from balsadb.kv.commands.node.raft import DIGEST_ABORTED
 from balsadb.protocol.errors import TOO_MUCH, ViewClosed
 from balsadb.protocol.limits import Limits
 from balsadb.protocol.reply import OK, Streamed

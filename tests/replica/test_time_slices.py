@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.protocol.reply import OK
 from balsadb.replica.requests.deadlines import STALL_MS_MAX

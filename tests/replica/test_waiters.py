@@ -6,7 +6,7 @@ import pytest
 
 from balsadb.kv.apply.blocking import awaited_by
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.protocol.errors import SYNTAX_ERROR, WRONG_TYPE

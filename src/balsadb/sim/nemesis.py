@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable
 from typing import Protocol
 
-from balsadb.kv.commands.config import CONFIG_SET
+from balsadb.kv.commands.node.config import CONFIG_SET
 from balsadb.kv.state.cluster_settings import READ_LEASES
 from balsadb.raft.types import Configuration, NodeId
 from balsadb.sim.members import MemberWatch

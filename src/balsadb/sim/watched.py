@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from balsadb.kv.apply.machine import Outcome, StateMachine
 from balsadb.kv.apply.read_view import ReadView
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch_types import Batch
 from balsadb.kv.protocol.features import OLDEST_SERVED
 from balsadb.kv.state.faults import ALL_COMMANDS

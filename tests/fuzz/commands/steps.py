@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from balsadb.kv.apply.eviction import EVICT, MEASURE
-from balsadb.kv.commands.config import CONFIG_SET
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.config import CONFIG_SET
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.commands.sessions import LAST
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup

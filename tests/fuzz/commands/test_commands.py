@@ -8,7 +8,7 @@ import pytest
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.define import Family
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST, UNSHARED
 from balsadb.protocol.reply import ErrorReply

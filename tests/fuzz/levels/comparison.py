@@ -6,8 +6,8 @@ import random
 from collections.abc import Iterator
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.commands.config import CONFIG_SET
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.config import CONFIG_SET
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.lua.runtime.limits import SCRIPT_MEMORY, SCRIPT_STEPS

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from balsadb.kv.apply.background import STEP
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.search.upkeep import BACKFILL
 from balsadb.sim.search.queries import ADD_GUEST, Queries

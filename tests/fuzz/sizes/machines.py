@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.documents.text import WINDOW_BYTES
 from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.store.edited_string import EditedString

@@ -5,7 +5,7 @@ import tracemalloc
 
 import pytest
 
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.state import scattered_changes
 from balsadb.protocol.limits import CURRENT
 from kv.conftest import Fed

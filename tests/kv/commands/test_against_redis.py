@@ -14,7 +14,7 @@ import pytest
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.describe import describe
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.commands.table import COMMANDS, Kind, lookup
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST

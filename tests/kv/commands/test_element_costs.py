@@ -10,7 +10,7 @@ from functools import cache
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.store.checkpoint import SLICE_KEYS
 from balsadb.kv.store.key_encoding import NAMED

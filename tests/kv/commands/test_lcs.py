@@ -6,7 +6,7 @@ import random
 
 from redis import Redis
 
-from balsadb.kv.commands.lcs import LENGTH_MAX
+from balsadb.kv.commands.strings.lcs import LENGTH_MAX
 
 
 def test_lcs_answers_as_redis_does(fed, redis_port):

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from balsadb.kv.commands import streams
+from balsadb.kv.commands.streams import entries as streams
 from balsadb.kv.rdb.content import Elements
 from balsadb.kv.rdb.dumping import dump
 from balsadb.kv.rdb.payload import seal, write_length

@@ -9,7 +9,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.commands import key_scans
+from balsadb.kv.commands.keys import scans as key_scans
 from balsadb.kv.state import scan_cursors
 from balsadb.kv.state.scan_cursors import RESTARTS_MAX, SCAN_IS_STUCK, Cursors
 from balsadb.kv.store.key_encoding import key_prefix

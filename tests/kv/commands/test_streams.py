@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.kv.commands.streams import find
+from balsadb.kv.commands.streams.entries import find
 from balsadb.kv.store.pages import decode_page
 from balsadb.kv.types import streams
 from kv.conftest import Fed

@@ -3,7 +3,7 @@
 import pytest
 
 from balsadb.errors import CommandError
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch_types import Caller
 from balsadb.kv.protocol.features import NEWEST
 from kv.conftest import Fed, plain

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.state.faults import EntryFailed
 from kv.conftest import Fed
 from tiers import few

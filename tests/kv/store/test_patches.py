@@ -9,7 +9,7 @@ import pytest
 
 from balsadb.errors import LocalFault
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.commands.raft import RAISE_LEVEL
+from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.store.cached_store import PATCHED_SHARE_BYTES, PATCHED_SHARE_MAX
 from balsadb.kv.store.key_encoding import is_page, is_patch

@@ -82,7 +82,7 @@ COMMANDS = (
         "MEMORY USAGE counts a page of large elements as any other",
         "S4",
         100,
-        ("kv.commands.memory:_answer", "if is_legacy:", "if True:"),
+        ("kv.commands.keys.memory:_answer", "if is_legacy:", "if True:"),
     ),
     fuzzed(
         "a script nests deeper than Python allows",

@@ -256,7 +256,7 @@ SHARD_BUGS = (
         "a scan ends at the first shard",
         "D9",
         20,
-        ("kv.commands.key_scans:_scan", "= last_cursor if", "= 0 if"),
+        ("kv.commands.keys.scans:_scan", "= last_cursor if", "= 0 if"),
         focus=SPREADS,
     ),
     mutant(

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from balsadb.kv.apply.acl import Users
-from balsadb.kv.commands.acl import list_users
+from balsadb.kv.commands.node.acl import list_users
 from balsadb.protocol.errors import DEFAULT_USER
 from balsadb.protocol.reply import OK
 from balsadb.server.auth import logins, passwords

@@ -5,9 +5,9 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import Final
 
-from balsadb.kv.commands.data_types import DATA_TYPES
+from balsadb.kv.commands.keys.data_types import DATA_TYPES
 from balsadb.kv.commands.spec import Command, Kind
-from balsadb.kv.commands.stream_reading import group_options
+from balsadb.kv.commands.streams.reading import group_options
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.state.change_feed import Change
 from balsadb.kv.state.keyspace import Keyspace

@@ -19,7 +19,7 @@ from balsadb.errors import LocalFault
 from balsadb.kv.apply.background import EXPIRING, PRUNING, STEP
 from balsadb.kv.apply.eviction import EVICT
 from balsadb.kv.apply.pruning import names_ahead
-from balsadb.kv.commands.key_scans import place
+from balsadb.kv.commands.keys.scans import place
 from balsadb.kv.commands.needs import Need
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.table import COMMANDS, lookup

@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.apply.pruning import prune
-from balsadb.kv.commands.config import set_for_cluster
-from balsadb.kv.commands.raft import raise_level
+from balsadb.kv.commands.node.config import set_for_cluster
+from balsadb.kv.commands.node.raft import raise_level
 from balsadb.kv.protocol.event_classes import EVICTED
 from balsadb.kv.search.upkeep import measure_indexes, update_indexes
 from balsadb.kv.state.keyspace import Keyspace

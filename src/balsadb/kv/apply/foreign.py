@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsadb.kv.apply.runners import HEADERS
-from balsadb.kv.commands.config import CONFIG_SET
+from balsadb.kv.commands.node.config import CONFIG_SET
 from balsadb.kv.commands.table import COMMANDS, lookup, specs_of
 from balsadb.kv.protocol.batch import ONCE_EXEC
 from balsadb.kv.state.keyspace import Keyspace

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from balsadb.kv.apply.confinement import EVERY_DATABASE, NO_DATABASE, closed_by, named_databases
-from balsadb.kv.commands.conditions import CONDITIONS
 from balsadb.kv.commands.spec import CATEGORIES, MODULE_CATEGORIES, Command
+from balsadb.kv.commands.strings.conditions import CONDITIONS
 from balsadb.kv.commands.table import COMMANDS, is_too_new, lookup
 from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.features import NEWEST, UNSHARED, features_at

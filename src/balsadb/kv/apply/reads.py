@@ -22,7 +22,8 @@ from balsadb.kv.apply.runners import (
     fitting,
     name_of,
 )
-from balsadb.kv.commands import lists, memory
+from balsadb.kv.commands.keys import memory
+from balsadb.kv.commands.lists import elements as lists
 from balsadb.kv.commands.spec import Handler, Kind
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.batch import EXEC

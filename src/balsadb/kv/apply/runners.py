@@ -7,11 +7,12 @@ from typing import Final
 
 from balsadb.kv.apply import eviction, splitting
 from balsadb.kv.apply.background import INDEXING, MEASURING, STEP, run_step
-from balsadb.kv.commands import acl, scripting
-from balsadb.kv.commands.config import CONFIG_SET
-from balsadb.kv.commands.databases import select
-from balsadb.kv.commands.key_scans import keys, logged_random_key
-from balsadb.kv.commands.raft import (
+from balsadb.kv.commands import scripting
+from balsadb.kv.commands.keys.databases import select
+from balsadb.kv.commands.keys.scans import keys, logged_random_key
+from balsadb.kv.commands.node import acl
+from balsadb.kv.commands.node.config import CONFIG_SET
+from balsadb.kv.commands.node.raft import (
     BARRIER,
     RAISE_LEVEL,
     SAY_AHEAD,

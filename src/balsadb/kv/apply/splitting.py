@@ -30,11 +30,11 @@ from balsadb.kv.apply.abandoning import OUTDATED, abandon, without_restarts
 from balsadb.kv.apply.acl import decode_users
 from balsadb.kv.apply.background import SWEEPING
 from balsadb.kv.apply.confinement import NO_DATABASE
-from balsadb.kv.commands import acl
 from balsadb.kv.commands.arguments import take_integer
 from balsadb.kv.commands.crossing import changes_catalog, end_catalog_change, set_map
-from balsadb.kv.commands.databases import database_number
 from balsadb.kv.commands.functions import function
+from balsadb.kv.commands.keys.databases import database_number
+from balsadb.kv.commands.node import acl
 from balsadb.kv.commands.sessions import run_once
 from balsadb.kv.protocol.shard_map import (
     HOME,

@@ -10,7 +10,7 @@ from balsadb.kv.apply.runners import (
     charged_size,
     run_inside,
 )
-from balsadb.kv.commands.config import CONFIG_SET, EVENTS
+from balsadb.kv.commands.node.config import CONFIG_SET, EVENTS
 from balsadb.kv.commands.sessions import run_once
 from balsadb.kv.protocol.event_classes import FOLLOWED
 from balsadb.kv.search.write_limits import index_before_commit

@@ -1,4 +1,4 @@
-"""The commands, one module per family. Each module defines `COMMANDS`, its part of the command table.
+"""The commands, with a folder for each data type. A module's `COMMANDS` is its part of the command table.
 
 A handler is a function of (keyspace, argument vector). It reads first, decides, and makes its one change
 last, through a `Keyspace` method that either makes the whole change or returns an error reply. A handler uses

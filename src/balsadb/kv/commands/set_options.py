@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from balsadb.kv.commands.conditions import CONDITIONS
+from balsadb.kv.commands.strings.conditions import CONDITIONS
 from balsadb.kv.protocol.features import features_at
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.protocol.errors import NOT_AN_INTEGER, SYNTAX_ERROR, invalid_expire_time

@@ -8,55 +8,34 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands import (
-    acl,
-    bitmaps,
-    changes,
-    cluster,
-    conditions,
-    connection,
-    counters,
-    databases,
-    dump,
-    expiry,
-    field_access,
-    functions,
-    geo,
-    hashes,
-    hyperloglog,
-    json_edits,
-    json_reads,
-    json_writes,
-    key_scans,
-    keys,
-    lcs,
-    lists,
-    memory,
-    pubsub,
-    raft,
-    scripting,
-    search,
-    sentinel,
-    server,
-    sessions,
-    sets,
-    slots,
-    sorted_set_algebra,
-    sorted_set_pops,
-    sorted_set_ranges,
-    sorted_sets,
-    stream_deletion,
-    stream_groups,
-    stream_info,
-    stream_reading,
-    streams,
-    string_ranges,
-    strings,
-    transactions,
-)
-from balsadb.kv.commands import copy as copying
-from balsadb.kv.commands import sort as sorting
+from balsadb.kv.commands import functions, pubsub, scripting, search, sessions, transactions
+from balsadb.kv.commands.hashes import access as field_access
+from balsadb.kv.commands.hashes import fields as hashes
+from balsadb.kv.commands.json import edits as json_edits
+from balsadb.kv.commands.json import reads as json_reads
+from balsadb.kv.commands.json import writes as json_writes
+from balsadb.kv.commands.keys import changes, databases, dump, expiry, memory, slots
+from balsadb.kv.commands.keys import copy as copying
+from balsadb.kv.commands.keys import generic as keys
+from balsadb.kv.commands.keys import scans as key_scans
+from balsadb.kv.commands.keys import sort as sorting
+from balsadb.kv.commands.lists import elements as lists
+from balsadb.kv.commands.node import acl, cluster, connection, raft, sentinel, server
+from balsadb.kv.commands.sets import members as sets
+from balsadb.kv.commands.sorted_sets import algebra as sorted_set_algebra
+from balsadb.kv.commands.sorted_sets import geo
+from balsadb.kv.commands.sorted_sets import members as sorted_sets
+from balsadb.kv.commands.sorted_sets import pops as sorted_set_pops
+from balsadb.kv.commands.sorted_sets import ranges as sorted_set_ranges
 from balsadb.kv.commands.spec import Command, Handler, Kind, Subcommand
+from balsadb.kv.commands.streams import deletion as stream_deletion
+from balsadb.kv.commands.streams import entries as streams
+from balsadb.kv.commands.streams import groups as stream_groups
+from balsadb.kv.commands.streams import info as stream_info
+from balsadb.kv.commands.streams import reading as stream_reading
+from balsadb.kv.commands.strings import bitmaps, conditions, counters, hyperloglog, lcs
+from balsadb.kv.commands.strings import ranges as string_ranges
+from balsadb.kv.commands.strings import values as strings
 from balsadb.kv.protocol.features import UNSHARED
 from balsadb.protocol.errors import unknown_command, wrong_arity
 from balsadb.protocol.key_specs import KeySpec

@@ -19,7 +19,7 @@ from typing import Any, Final
 from balsadb.errors import LocalFault, StorageError
 from balsadb.kv.apply.acl import Users
 from balsadb.kv.apply.runners import run_inside
-from balsadb.kv.commands.dump import store
+from balsadb.kv.commands.keys.dump import store
 from balsadb.kv.protocol.features import NEWEST
 from balsadb.kv.rdb.content import Content
 from balsadb.kv.state.keyspace import Keyspace

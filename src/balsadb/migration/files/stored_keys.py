@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from itertools import zip_longest
 from typing import Any, Final
 
-from balsadb.kv.commands.data_types import stream_content
+from balsadb.kv.commands.keys.data_types import stream_content
 from balsadb.kv.documents.document import text_of
 from balsadb.kv.rdb.content import Content, Elements, Fields, JsonText, Scores
 from balsadb.kv.state.keyspace import Keyspace

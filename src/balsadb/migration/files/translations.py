@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.kv.commands import streams
+from balsadb.kv.commands.streams import entries as streams
 from balsadb.kv.rdb.loading import NOBODY
 from balsadb.kv.types.btree import ABSENT
 from balsadb.kv.types.stream_references import KEEPREF, POLICIES, let_go

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from balsadb.kv.commands.wait import Copies
+from balsadb.kv.commands.node.wait import Copies
 from balsadb.protocol.reply import Reply
 from balsadb.raft.node import Node
 from balsadb.raft.types import Index

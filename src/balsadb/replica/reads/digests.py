@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.commands.raft import DIGEST_ABORTED
+from balsadb.kv.commands.node.raft import DIGEST_ABORTED
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.protocol.limits import DIGESTS_KEPT
 from balsadb.protocol.reply import ErrorReply, Reply

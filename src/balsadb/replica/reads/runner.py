@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.read_view import ReadIsLong, may_be_long
-from balsadb.kv.commands.changes import NOT_KEPT
-from balsadb.kv.commands.raft import DIGEST_PENDING
+from balsadb.kv.commands.keys.changes import NOT_KEPT
+from balsadb.kv.commands.node.raft import DIGEST_PENDING
 from balsadb.kv.protocol.event_classes import FOLLOWED, show_classes
 from balsadb.kv.protocol.reply_size import reply_bytes
 from balsadb.kv.store.work_meter import COMMAND_UNITS, UNIT_BYTES, Work

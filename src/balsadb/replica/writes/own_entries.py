@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from balsadb.kv.apply.machine import StateMachine
-from balsadb.kv.commands.config import CONFIG_SET
-from balsadb.kv.commands.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL
+from balsadb.kv.commands.node.config import CONFIG_SET
+from balsadb.kv.commands.node.raft import RAISE_LEVEL, SAY_AHEAD, SAY_FULL
 from balsadb.kv.protocol.features import OLDEST_SERVED
 from balsadb.kv.state.parts import ABANDON
 from balsadb.raft.clock import lead_to_record

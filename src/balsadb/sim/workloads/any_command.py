@@ -10,7 +10,7 @@ import random
 from typing import Final
 
 from balsadb.kv.apply.acl import DEFAULT
-from balsadb.kv.commands.config import CONFIG_SET
+from balsadb.kv.commands.node.config import CONFIG_SET
 from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import COMMANDS
 from balsadb.kv.state.memory_limits import LIMIT, POLICIES, POLICY, of_database

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
-from balsadb.kv.commands.config import CONFIG_SET, EVENTS
+from balsadb.kv.commands.node.config import CONFIG_SET, EVENTS
 from balsadb.kv.protocol.event_classes import FOLLOWED, parse_classes, show_classes
 from balsadb.kv.protocol.setting_types import BadSettingError, Number
 from balsadb.kv.state.cluster_settings import CLUSTER_SETTINGS, DERIVED, HIDDEN

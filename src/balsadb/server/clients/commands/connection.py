@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsadb.kv.commands.databases import database_number
+from balsadb.kv.commands.keys.databases import database_number
 from balsadb.protocol.errors import SYNTAX_ERROR, CommandFailed, wrong_arity
 from balsadb.protocol.numbers import integer
 from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply

@@ -8,7 +8,7 @@ from time import monotonic_ns
 from typing import Final
 
 from balsadb.kv.commands.crossing import changes_catalog
-from balsadb.kv.commands.raft import BARRIER
+from balsadb.kv.commands.node.raft import BARRIER
 from balsadb.kv.commands.table import COMMANDS, Command, Kind, lookup
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.protocol.reply import ErrorReply, MultiReply, Reply

@@ -13,8 +13,8 @@ from time import monotonic_ns
 from typing import Final
 
 from balsadb.kv.apply.splitting import SHARD
-from balsadb.kv.commands import memory
-from balsadb.kv.commands.raft import BARRIER
+from balsadb.kv.commands.keys import memory
+from balsadb.kv.commands.node.raft import BARRIER
 from balsadb.kv.commands.table import COMMANDS, Command
 from balsadb.protocol.errors import SYNTAX_ERROR
 from balsadb.protocol.reply import OK, Reply, Status

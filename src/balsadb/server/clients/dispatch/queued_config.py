@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from balsadb.kv.commands.config import CONFIG_SET
+from balsadb.kv.commands.node.config import CONFIG_SET
 from balsadb.protocol.reply import OK, ErrorReply, MapReply, Reply
 from balsadb.server.clients.commands import run
 from balsadb.server.clients.commands.config import parameters_of, replicated_values

@@ -8,7 +8,7 @@ from typing import Final
 
 from balsadb.kv.apply.callers import has_selected
 from balsadb.kv.apply.runners import SCANS
-from balsadb.kv.commands import memory
+from balsadb.kv.commands.keys import memory
 from balsadb.kv.commands.subcommands import subcommand_of
 from balsadb.kv.commands.table import Command, Kind
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC

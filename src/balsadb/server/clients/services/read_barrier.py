@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.kv.commands.raft import BARRIER
+from balsadb.kv.commands.node.raft import BARRIER
 from balsadb.protocol.reply import ErrorReply
 from balsadb.replica.requests.request import ConnectionOrder, Request, RequestKind
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 
 from balsadb.kv.apply.machine import Outcome
-from balsadb.kv.commands.keys import type_of
+from balsadb.kv.commands.keys.generic import type_of
 from balsadb.kv.store.key_encoding import in_generation, quoted
 from balsadb.kv.store.records import VALUE, Record
 from balsadb.protocol.reply import Publication

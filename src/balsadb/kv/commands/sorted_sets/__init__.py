@@ -1,0 +1,1 @@
+"""Sorted sets, and the positions that are stored in them."""

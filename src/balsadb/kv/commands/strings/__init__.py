@@ -1,0 +1,1 @@
+"""Strings, and what is stored in them: counters, bitmaps and HyperLogLogs."""
