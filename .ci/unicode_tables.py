@@ -1,6 +1,6 @@
 """Prints the module with the tables of the Unicode tokenizer. It needs Python 3.11, which has Unicode 14.
 
-    python3.11 .ci/unicode_tables.py > src/balsadb/kv/search/words/unicode_tables.py
+    python3.11 .ci/unicode_tables.py > src/balsadb/kv/search/indexes/words/unicode_tables.py
 
 Indexes store words, so other tables need a new tokenizer and a new feature level.
 """

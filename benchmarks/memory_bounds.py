@@ -20,7 +20,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
-from balsadb.kv.search.aggregation.values import MEMORY_BYTES_MAX
+from balsadb.kv.search.replies.aggregation.values import MEMORY_BYTES_MAX
 from balsadb.protocol.limits import READS_BYTES_MAX
 from balsadb.replica.reads.job_memory import UNREAD_MS
 from balsadb.testing import LocalCluster

@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import Any
 
 from balsadb.errors import BalsaError
-from balsadb.kv.search.aggregation.values import MEMORY_BYTES_MAX
-from balsadb.kv.search.catalog import OVERLAPPING_MAX
-from balsadb.kv.search.rows import TERMS_MAX, UNICODE_WORDS_MAX
+from balsadb.kv.search.indexes.catalog import OVERLAPPING_MAX
+from balsadb.kv.search.indexes.rows import TERMS_MAX, UNICODE_WORDS_MAX
+from balsadb.kv.search.replies.aggregation.values import MEMORY_BYTES_MAX
 from balsadb.kv.state.scan_cursors import CURSORS_MAX
 from balsadb.protocol.limits import (
     CONSUMER_BYTES_MAX,

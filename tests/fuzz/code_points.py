@@ -2,7 +2,7 @@
 
 from hashlib import sha256
 
-from balsadb.kv.search.words.tokenizers import UNICODE
+from balsadb.kv.search.indexes.words.tokenizers import UNICODE
 from balsadb.kv.store.work_meter import WorkMeter
 
 PLANES = 17

@@ -16,7 +16,7 @@ from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.search.text import lower_case
+from balsadb.kv.search.indexes.text import lower_case
 from balsadb.protocol.reply import Reply
 from balsadb.resp.inline import split_arguments
 from fuzz import code_points, json_texts, search_queries

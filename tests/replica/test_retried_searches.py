@@ -2,8 +2,8 @@
 
 import pytest
 
-from balsadb.kv.search import vector_format
-from balsadb.kv.search.vectors import preparation
+from balsadb.kv.search.indexes import vector_format
+from balsadb.kv.search.queries.vectors import preparation
 from balsadb.replica.requests.refusals import CLIENT_LEFT
 from replica.sizes_rig import SizesRig
 

@@ -19,7 +19,7 @@ from balsadb.kv.commands.needs import Need
 from balsadb.kv.protocol.batch import encode_batch
 from balsadb.kv.protocol.batch_types import SelectedCaller
 from balsadb.kv.protocol.reply_size import value_bytes
-from balsadb.kv.search.size import counted_bytes
+from balsadb.kv.search.indexes.size import counted_bytes
 from balsadb.kv.state.observations import Observations
 from balsadb.kv.store.databases import DATABASES
 from balsadb.kv.store.headers import is_header

@@ -15,7 +15,7 @@ from balsadb.kv.commands.spec import Kind
 from balsadb.kv.commands.table import lookup
 from balsadb.kv.protocol.batch import EXEC
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.search.upkeep import BACKFILL
+from balsadb.kv.search.indexes.upkeep import BACKFILL
 from balsadb.kv.state.memory_limits import LIMIT, POLICIES, POLICY, of_database
 from balsadb.kv.store.database_view import CHECKSUM_ITEMS_MAX
 from balsadb.kv.store.key_encoding import key_prefix

@@ -9,7 +9,7 @@ from dataclasses import replace
 from balsadb.kv.apply.background import STEP
 from balsadb.kv.commands.node.raft import RAISE_LEVEL
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.search.upkeep import BACKFILL
+from balsadb.kv.search.indexes.upkeep import BACKFILL
 from balsadb.sim.search.queries import ADD_GUEST, Queries
 from balsadb.sim.search.vocabulary import Vocabulary, to_argv
 from balsadb.sim.search.writes import Writes, in_script, in_transaction

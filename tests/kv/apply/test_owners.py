@@ -47,36 +47,44 @@ LEAKS = {
     ),
     "has no definition": (
         (DOCUMENT[0], "FT.DROPINDEX i"),
-        Edit("kv.search.index:Index.drop", "space, root = self._space, self._root", "return"),
+        Edit("kv.search.indexes.index:Index.drop", "space, root = self._space, self._root", "return"),
     ),
-    "a document has no key": (DOCUMENT, Edit("kv.search.index:Index.update", "self._numbers.pop", "len")),
-    "rows differ": (DOCUMENT, Edit("kv.search.index:Index._replace_row", "self._rows.pop", "len")),
-    "entries differ": (DOCUMENT, Edit("kv.search.index:Index._replace_row", "self._entries.pop", "len")),
+    "a document has no key": (
+        DOCUMENT,
+        Edit("kv.search.indexes.index:Index.update", "self._numbers.pop", "len"),
+    ),
+    "rows differ": (DOCUMENT, Edit("kv.search.indexes.index:Index._replace_row", "self._rows.pop", "len")),
+    "entries differ": (
+        DOCUMENT,
+        Edit("kv.search.indexes.index:Index._replace_row", "self._entries.pop", "len"),
+    ),
     "vectors differ": (
         DOCUMENT,
-        Edit("kv.search.vector_writer:VectorWriter.replace", "self._vectors.pop", "len"),
+        Edit("kv.search.indexes.vector_writer:VectorWriter.replace", "self._vectors.pop", "len"),
     ),
     "blocks differ": (
         DOCUMENT,
-        Edit("kv.search.vector_writer:VectorWriter._flip", "if not bits:", "if False:"),
+        Edit("kv.search.indexes.vector_writer:VectorWriter._flip", "if not bits:", "if False:"),
     ),
     "live texts differ": (
         DOCUMENT,
         Edit(
-            "kv.search.segments.writer:SegmentWriter.remove", "_flipped(segment.live, slot)", "segment.live"
+            "kv.search.indexes.segments.writer:SegmentWriter.remove",
+            "_flipped(segment.live, slot)",
+            "segment.live",
         ),
     ),
     "is not queued": (
         DOCUMENT,
-        Edit("kv.search.segments.writer:SegmentWriter._store", "self._queue.add", "len"),
+        Edit("kv.search.indexes.segments.writer:SegmentWriter._store", "self._queue.add", "len"),
     ),
     "texts of no segment": (
         DOCUMENT,
-        Edit("kv.search.segments.writer:SegmentWriter.advance", "self._headers.pop", "len"),
+        Edit("kv.search.indexes.segments.writer:SegmentWriter.advance", "self._headers.pop", "len"),
     ),
     "words of no segment": (
         DOCUMENT,
-        Edit("kv.search.segments.writer:SegmentWriter.advance", "self.vocabulary.remove", "slice"),
+        Edit("kv.search.indexes.segments.writer:SegmentWriter.advance", "self.vocabulary.remove", "slice"),
     ),
     "no pass will prune them": (
         ("SET k v EX 9", "SET k v"),

@@ -6,8 +6,8 @@ import shlex
 
 import pytest
 
-from balsadb.kv.search.aggregation import values
-from balsadb.kv.search.aggregation.functions import FUNCTIONS
+from balsadb.kv.search.replies.aggregation import values
+from balsadb.kv.search.replies.aggregation.functions import FUNCTIONS
 
 
 @pytest.fixture

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from balsadb.kv.search import vector_format
-from balsadb.kv.search.index import Index
-from balsadb.kv.search.vectors import calibration, candidates, preparation, search
+from balsadb.kv.search.indexes import vector_format
+from balsadb.kv.search.indexes.index import Index
+from balsadb.kv.search.queries.vectors import calibration, candidates, preparation, search
 from kv.conftest import Fed, at_level, words
 from kv.search.test_long_reads import begin, calls_of, finish
 from kv.search.test_vectors import ask, create, distance, store

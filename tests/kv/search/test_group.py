@@ -4,7 +4,7 @@ from array import array
 
 import pytest
 
-from balsadb.kv.search.evaluation.group import Group, Member
+from balsadb.kv.search.queries.evaluation.group import Group, Member
 
 
 @pytest.mark.parametrize("count", [1, 63, 64, 65, 128, 1_000])

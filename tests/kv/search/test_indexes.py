@@ -7,7 +7,7 @@ import pytest
 
 from balsadb.kv.apply.eviction import EVICT
 from balsadb.kv.protocol.batch_types import Caller
-from balsadb.kv.search.text import lower_case
+from balsadb.kv.search.indexes.text import lower_case
 from balsadb.protocol.limits import CURRENT
 
 SCHEMA = "SCHEMA tags TAG INDEXMISSING INDEXEMPTY price NUMERIC place GEO"

@@ -12,9 +12,10 @@ import pytest
 from greenlet import getcurrent, greenlet
 
 from balsadb.kv.documents.joining import enclose
-from balsadb.kv.search import expansion, vector_format
-from balsadb.kv.search.index import Index
-from balsadb.kv.search.vectors import preparation
+from balsadb.kv.search.indexes import vector_format
+from balsadb.kv.search.indexes.index import Index
+from balsadb.kv.search.queries import expansion
+from balsadb.kv.search.queries.vectors import preparation
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.resp.encode import encode_pieces, encode_reply
 from kv.conftest import Fed, plain, words

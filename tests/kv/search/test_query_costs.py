@@ -11,9 +11,18 @@ from pathlib import Path
 import pytest
 
 from balsadb.kv.apply.read_view import ReadIsLong
-from balsadb.kv.search import index, matching
-from balsadb.kv.search.evaluation import arrays, entries, evaluator, postings, scopes, segment_cache, sorting
-from balsadb.kv.search.evaluation.group import GROUPED_BITS
+from balsadb.kv.search.indexes import index
+from balsadb.kv.search.queries import matching
+from balsadb.kv.search.queries.evaluation import (
+    arrays,
+    entries,
+    evaluator,
+    postings,
+    scopes,
+    segment_cache,
+    sorting,
+)
+from balsadb.kv.search.queries.evaluation.group import GROUPED_BITS
 from balsadb.protocol.limits import CURRENT
 from kv.apply.test_acl import Ruled
 from kv.conftest import Fed, plain, words

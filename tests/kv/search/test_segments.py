@@ -9,10 +9,10 @@ from collections import defaultdict
 import pytest
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.search import catalog, layout
-from balsadb.kv.search.index import Index
-from balsadb.kv.search.segments.texts import HEADER, header_of, invert
-from balsadb.kv.search.words.tokenizers import ASCII, UNICODE, term_of
+from balsadb.kv.search.indexes import catalog, layout
+from balsadb.kv.search.indexes.index import Index
+from balsadb.kv.search.indexes.segments.texts import HEADER, header_of, invert
+from balsadb.kv.search.indexes.words.tokenizers import ASCII, UNICODE, term_of
 from balsadb.kv.store.pages import PAGE_BYTES, make_leaf
 from balsadb.kv.store.work_meter import WorkMeter
 from balsadb.kv.types.btree import Tree
@@ -146,7 +146,7 @@ class Library(Fed):
 
 @pytest.mark.slow
 def test_postings_equal_the_documents_between_all_steps(monkeypatch):
-    monkeypatch.setattr("balsadb.kv.search.upkeep._MAINTENANCE_FACTOR", 0)
+    monkeypatch.setattr("balsadb.kv.search.indexes.upkeep._MAINTENANCE_FACTOR", 0)
     library = Library()
     half_merged = 0
     for number in range(200):
@@ -317,7 +317,7 @@ def test_the_last_failure_is_stored(field, value, cause):
 
 @pytest.mark.patches
 def test_ligatures_count_towards_the_limit_as_they_are_spelled_out(monkeypatch):
-    monkeypatch.setattr("balsadb.kv.search.rows.WORDS_BYTES_MAX", 600)
+    monkeypatch.setattr("balsadb.kv.search.indexes.rows.WORDS_BYTES_MAX", 600)
     library = Library()
     library.write(b"pairs", ["東".encode() * 100])
     library.write(b"ligatures", ["\ufdfa".encode() * 100])

@@ -5,11 +5,11 @@ from itertools import product
 
 import pytest
 
-from balsadb.kv.search.index import Index
-from balsadb.kv.search.schema import LANGUAGES
-from balsadb.kv.search.words import stems
-from balsadb.kv.search.words.stems import english_prefixes, stemmer
-from balsadb.kv.search.words.tokenizers import ASCII, UNICODE
+from balsadb.kv.search.indexes.index import Index
+from balsadb.kv.search.indexes.schema import LANGUAGES
+from balsadb.kv.search.indexes.words import stems
+from balsadb.kv.search.indexes.words.stems import english_prefixes, stemmer
+from balsadb.kv.search.indexes.words.tokenizers import ASCII, UNICODE
 from kv.conftest import Fed, plain, words
 
 FORMS = [

@@ -5,9 +5,9 @@ import math
 
 import pytest
 
-from balsadb.kv.search import expansion
-from balsadb.kv.search.expansion import edit_distance
-from balsadb.kv.search.text import words_of
+from balsadb.kv.search.indexes.text import words_of
+from balsadb.kv.search.queries import expansion
+from balsadb.kv.search.queries.expansion import edit_distance
 from balsadb.protocol.limits import CURRENT
 
 SCHEMA = "SCHEMA title TEXT WEIGHT 2 body TEXT NOSTEM INDEXEMPTY n NUMERIC"

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from balsadb.kv.search.text import WORD_BYTES_MAX, words_of
-from balsadb.kv.search.words import tokenizers, unicode_tables
-from balsadb.kv.search.words.characters import SPELLINGS
-from balsadb.kv.search.words.tokenizers import ASCII, UNICODE, decoded, encoded, term_of
+from balsadb.kv.search.indexes.text import WORD_BYTES_MAX, words_of
+from balsadb.kv.search.indexes.words import tokenizers, unicode_tables
+from balsadb.kv.search.indexes.words.characters import SPELLINGS
+from balsadb.kv.search.indexes.words.tokenizers import ASCII, UNICODE, decoded, encoded, term_of
 from balsadb.kv.store.work_meter import WorkMeter
 from fuzz import code_points
 

@@ -4,10 +4,10 @@ import random
 
 import pytest
 
-from balsadb.kv.search import expansion
-from balsadb.kv.search.words import tokenizers
-from balsadb.kv.search.words.tokenizers import UNICODE, encoded
-from balsadb.kv.search.words.undivided import stretches
+from balsadb.kv.search.indexes.words import tokenizers
+from balsadb.kv.search.indexes.words.tokenizers import UNICODE, encoded
+from balsadb.kv.search.indexes.words.undivided import stretches
+from balsadb.kv.search.queries import expansion
 from balsadb.kv.store.work_meter import WorkMeter
 from kv.conftest import Fed, words
 from kv.search.test_tokenizers import random_texts

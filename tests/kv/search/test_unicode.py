@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from balsadb.kv.protocol.features import NEWEST
-from balsadb.kv.search import expansion, rows
-from balsadb.kv.search.words.tokenizers import encoded
+from balsadb.kv.search.indexes import rows
+from balsadb.kv.search.indexes.words.tokenizers import encoded
+from balsadb.kv.search.queries import expansion
 from balsadb.protocol.limits import CURRENT
 from kv.conftest import RAISE_LEVEL, Fed
 

@@ -10,8 +10,9 @@ import numpy as np
 import pytest
 
 from balsadb.kv.protocol.batch_types import Caller
-from balsadb.kv.search import numpy_import, vector_format
-from balsadb.kv.search.vectors import preparation
+from balsadb.kv.search.indexes import vector_format
+from balsadb.kv.search.queries import numpy_import
+from balsadb.kv.search.queries.vectors import preparation
 
 
 def create(fed, dimensions, metric="L2", type="FLOAT32", algorithm="FLAT", on="HASH", path="v"):

@@ -9,7 +9,7 @@ SEARCH_BUGS = (
         "a phrase is found in a text that was replaced",
         "X3",
         30,
-        ("kv.search.evaluation.postings:Window.positions", " & live[slots]", ""),
+        ("kv.search.queries.evaluation.postings:Window.positions", " & live[slots]", ""),
         focus=SEARCHES,
     ),
     mutant(
@@ -17,7 +17,7 @@ SEARCH_BUGS = (
         "X2",
         30,
         (
-            "kv.search.evaluation.selection:Selection._gather_statistics",
+            "kv.search.queries.evaluation.selection:Selection._gather_statistics",
             "rows(self._unconverted)",
             "rows(NO_NUMBERS)",
         ),
@@ -28,7 +28,7 @@ SEARCH_BUGS = (
         "X1",
         60,
         (
-            "kv.search.segments.reader:Segments.postings",
+            "kv.search.indexes.segments.reader:Segments.postings",
             "run(0), ranges",
             "run(0), [] if segment.runs else ranges",
         ),
@@ -38,7 +38,7 @@ SEARCH_BUGS = (
         "a compaction removes a word that another segment has",
         "X1",
         60,
-        ("kv.search.segments.vocabulary:Vocabulary.remove", "value - 1", "max(0, value - 2)"),
+        ("kv.search.indexes.segments.vocabulary:Vocabulary.remove", "value - 1", "max(0, value - 2)"),
         target="searches",
     ),
     fuzzed(
@@ -46,7 +46,7 @@ SEARCH_BUGS = (
         "X3",
         60,
         (
-            "kv.search.evaluation.segment_cache:SegmentCache.tail",
+            "kv.search.queries.evaluation.segment_cache:SegmentCache.tail",
             "known.sealed != segment.sealed or known.slots > segment.slots",
             "known.sealed < segment.sealed",
         ),
@@ -66,13 +66,17 @@ SEARCH_BUGS = (
         "a search leaves out the keys that are not indexed yet",
         "X2",
         _TESTS + "test_a_search_is_whole_while_existing_keys_are_indexed",
-        ("kv.search.visibility:Visibility.unindexed_rows", "if index.unindexed is None else", "if True else"),
+        (
+            "kv.search.queries.visibility:Visibility.unindexed_rows",
+            "if index.unindexed is None else",
+            "if True else",
+        ),
     ),
     scripted(
         "a search finds the deleted vectors of a block in memory",
         "X3",
         "kv/search/test_vectors.py::test_the_nearest_are_exact_while_vectors_change",
-        ("kv.search.vectors.layout:Layout.__init__", "block.among(bitmaps[block.number])", "True"),
+        ("kv.search.queries.vectors.layout:Layout.__init__", "block.among(bitmaps[block.number])", "True"),
     ),
     scripted(
         "a connection's later reads overtake one that waits for a computation",

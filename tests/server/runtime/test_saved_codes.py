@@ -6,7 +6,7 @@ import json
 import numpy as np
 import pytest
 
-from balsadb.kv.search.vectors import calibration, preparation
+from balsadb.kv.search.queries.vectors import calibration, preparation
 from balsadb.storage.directory import search_files
 from kit.waiting import until
 from server.lone_node import get, lone_node, redis

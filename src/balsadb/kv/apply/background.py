@@ -14,7 +14,7 @@ from balsadb.kv.apply.eviction import measure
 from balsadb.kv.apply.expiring_keys import expire_backlog
 from balsadb.kv.apply.pruning import begin_pass, is_bloated, may_prune, prune
 from balsadb.kv.apply.sweeping import sweep
-from balsadb.kv.search.upkeep import backfill_next, maintain_next
+from balsadb.kv.search.indexes.upkeep import backfill_next, maintain_next
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.shared import SharedState
 from balsadb.kv.state.steps import Step

@@ -11,7 +11,7 @@ from balsadb.kv.apply.pruning import prune
 from balsadb.kv.commands.node.config import set_for_cluster
 from balsadb.kv.commands.node.raft import raise_level
 from balsadb.kv.protocol.event_classes import EVICTED
-from balsadb.kv.search.upkeep import measure_indexes, update_indexes
+from balsadb.kv.search.indexes.upkeep import measure_indexes, update_indexes
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.observations import GONE
 from balsadb.kv.state.own_keys import reclaim

@@ -29,7 +29,7 @@ from balsadb.kv.commands.sessions import run_once
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.batch_types import Caller
 from balsadb.kv.protocol.reply_size import reply_bytes
-from balsadb.kv.search.upkeep import update_indexes
+from balsadb.kv.search.indexes.upkeep import update_indexes
 from balsadb.kv.state.faults import ALL_COMMANDS
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.session_record import checksum_of

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 from balsadb.kv.protocol.event_classes import EXPIRED, GENERIC, HASH
-from balsadb.kv.search.upkeep import update_indexes
+from balsadb.kv.search.indexes.upkeep import update_indexes
 from balsadb.kv.state.expiry_entries import add_expiry_entry
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.own_keys import reclaim, sweep_key

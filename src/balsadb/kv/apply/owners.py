@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 from balsadb.kv.apply.pruning import may_be_stale, needed_times
 from balsadb.kv.protocol.scores import score_prefix
-from balsadb.kv.search.catalog import definitions
-from balsadb.kv.search.owners import index_problems
+from balsadb.kv.search.indexes.catalog import definitions
+from balsadb.kv.search.indexes.owners import index_problems
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.steps import Step
 from balsadb.kv.store.expiry_index import split_expiry_entry

@@ -27,8 +27,8 @@ from balsadb.kv.commands.table import COMMANDS, NEWEST_COMMAND, is_too_new, look
 from balsadb.kv.protocol.batch import EXEC, ONCE_EXEC
 from balsadb.kv.protocol.features import UNSHARED
 from balsadb.kv.protocol.reply_size import reply_bytes, value_bytes
-from balsadb.kv.search.upkeep import BACKFILL
-from balsadb.kv.search.write_limits import KEY_COMMANDS, limited, run_and_index
+from balsadb.kv.search.indexes.upkeep import BACKFILL
+from balsadb.kv.search.indexes.write_limits import KEY_COMMANDS, limited, run_and_index
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.parts import ABANDON, PART
 from balsadb.kv.state.scattered_changes import FEW_ELEMENTS, change_elements

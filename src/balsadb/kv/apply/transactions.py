@@ -13,7 +13,7 @@ from balsadb.kv.apply.runners import (
 from balsadb.kv.commands.node.config import CONFIG_SET, EVENTS
 from balsadb.kv.commands.sessions import run_once
 from balsadb.kv.protocol.event_classes import FOLLOWED
-from balsadb.kv.search.write_limits import index_before_commit
+from balsadb.kv.search.indexes.write_limits import index_before_commit
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.removals import is_unchanged
 from balsadb.kv.state.session_record import checksum_of

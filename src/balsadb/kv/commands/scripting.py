@@ -16,7 +16,7 @@ from balsadb.kv.commands.define import Family, sub
 from balsadb.kv.commands.needs import ScriptKeys
 from balsadb.kv.commands.spec import Command, Kind
 from balsadb.kv.commands.subcommands import help_of, subcommand_of
-from balsadb.kv.search.write_limits import index_before_commit
+from balsadb.kv.search.indexes.write_limits import index_before_commit
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.scripts import Scripts
 from balsadb.kv.store.overlay import COLLECTION_BYTES, STRING_BYTES, OverlayStore, exceeded_bytes

@@ -11,18 +11,18 @@ from msgspec.structs import replace
 from balsadb.kv.commands.define import Family
 from balsadb.kv.commands.spec import Handler
 from balsadb.kv.protocol import event_classes as events
-from balsadb.kv.search import catalog
-from balsadb.kv.search.aggregation.cursors import delete_cursor, read_cursor
-from balsadb.kv.search.aggregation.pipeline import Aggregation
 from balsadb.kv.search.arguments import Arguments, search_error, unsupported
-from balsadb.kv.search.catalog import Definition
-from balsadb.kv.search.description import describe
-from balsadb.kv.search.index import Index, create_index
-from balsadb.kv.search.options import check_unlogged
-from balsadb.kv.search.results import Search
-from balsadb.kv.search.schema import parse_schema, with_fields
-from balsadb.kv.search.upkeep import backfill, keys_from, stored_document, update_indexes
-from balsadb.kv.search.words.tokenizers import UNICODE
+from balsadb.kv.search.indexes import catalog
+from balsadb.kv.search.indexes.catalog import Definition
+from balsadb.kv.search.indexes.index import Index, create_index
+from balsadb.kv.search.indexes.schema import parse_schema, with_fields
+from balsadb.kv.search.indexes.upkeep import backfill, keys_from, stored_document, update_indexes
+from balsadb.kv.search.indexes.words.tokenizers import UNICODE
+from balsadb.kv.search.queries.options import check_unlogged
+from balsadb.kv.search.replies.aggregation.cursors import delete_cursor, read_cursor
+from balsadb.kv.search.replies.aggregation.pipeline import Aggregation
+from balsadb.kv.search.replies.description import describe
+from balsadb.kv.search.replies.results import Search
 from balsadb.kv.state.keyspace import Keyspace
 from balsadb.kv.state.steps import Step
 from balsadb.protocol.errors import NO_KEY_PERMISSION, SYNTAX_ERROR, CommandFailed

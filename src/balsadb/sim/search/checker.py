@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any, Final
 
-from balsadb.kv.search.index import Index
-from balsadb.kv.search.segments.reader import Segment
+from balsadb.kv.search.indexes.index import Index
+from balsadb.kv.search.indexes.segments.reader import Segment
 from balsadb.protocol.reply import ByProtocol, ErrorReply
 from balsadb.sim.failures import SafetyViolation
 from balsadb.sim.search.model.answers import find_difference

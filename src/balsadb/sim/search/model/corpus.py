@@ -7,9 +7,9 @@ from typing import Any
 
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.apply.reads import run_read
-from balsadb.kv.search import catalog
-from balsadb.kv.search.index import Index
-from balsadb.kv.search.schema import Schema
+from balsadb.kv.search.indexes import catalog
+from balsadb.kv.search.indexes.index import Index
+from balsadb.kv.search.indexes.schema import Schema
 from balsadb.kv.store.pages import HASH
 from balsadb.protocol.reply import MapReply
 from balsadb.sim.search.model.documents import Content, Document, parse_document

@@ -9,7 +9,7 @@ from collections import Counter
 from functools import lru_cache
 from typing import Any
 
-from balsadb.kv.search.schema import Field, Schema
+from balsadb.kv.search.indexes.schema import Field, Schema
 from balsadb.sim.search.model.words import decode, is_paired, lower, split, symbols, tokenize
 
 type Content = bytes | tuple[tuple[bytes, bytes], ...]
