@@ -82,7 +82,7 @@ def events_said() -> set[str]:
     """Return the first argument of everything that is said to the event log."""
     trees = [
         ast.parse(path.read_text())
-        for part in ("server", "shards", "cli/service")
+        for part in ("server", "daemon", "shards", "cli/service")
         for path in (SOURCE / part).rglob("*.py")
     ]
     calls = [node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call) and node.args]
@@ -98,7 +98,7 @@ def test_every_event_of_the_log_has_a_row_and_every_row_an_event():
 
 
 def test_no_server_module_but_the_event_log_writes_to_standard_error():
-    for path in (SOURCE / "server").rglob("*.py"):
+    for path in [*(SOURCE / "server").rglob("*.py"), *(SOURCE / "daemon").rglob("*.py")]:
         if path.name != "event_log.py":
             assert "stderr" not in path.read_text(), path
             assert "print(" not in path.read_text(), path

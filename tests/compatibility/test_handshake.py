@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from balsadb.server.telemetry.event_log import event_log
+from balsadb.daemon.event_log import event_log
 from balsadb.storage.state.rocksdb import TABLE_FORMAT
 from balsadb.util.address import parse_address
 from balsadb.wire import frame

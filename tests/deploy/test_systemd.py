@@ -16,12 +16,12 @@ from pathlib import Path
 import pytest
 import redis
 
+from balsadb.daemon import systemd
 from balsadb.server.bootstrap import Bootstrap
 from balsadb.server.config import make_config
 from balsadb.server.node import DRAIN_SECONDS_MAX
 from balsadb.server.peers import joining
 from balsadb.server.runtime.failure import EXIT_FAULT
-from balsadb.server.telemetry import systemd
 from balsadb.testing import free_ports
 from balsadb.util.address import parse_address
 from deploy.settings import parse_serve

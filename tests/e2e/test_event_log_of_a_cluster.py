@@ -10,7 +10,7 @@ import time
 import pytest
 
 from balsadb import BlockingClerk
-from balsadb.server.telemetry.event_log import BURST, LINES_PER_SECOND
+from balsadb.daemon.event_log import BURST, LINES_PER_SECOND
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from kit.waiting import wait_until

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsadb.server.telemetry import event_log
+from balsadb.daemon import event_log
 from certificates import certificates
 
 __all__ = ["certificates"]

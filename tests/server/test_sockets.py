@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from balsadb.server import sockets
+from balsadb.daemon import sockets
 
 SO_ATTACH_FILTER = 26
 SO_DETACH_FILTER = 27

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from balsadb.client.config.tls import Tls, TlsSetting
 from balsadb.client.core.call import Address
-from balsadb.server.runtime import descriptors
+from balsadb.daemon import open_files
 from balsadb.util.address import is_loopback, parse_address
 
 
@@ -24,7 +24,7 @@ class ProxyConfig:
     http_listen: str | None = None
     tls: TlsSetting = None
     timeout: float = inf
-    max_clients: int = descriptors.CLIENTS_WANTED
+    max_clients: int = open_files.CLIENTS_WANTED
     insecure: bool = False
     for_workers: bool = False
     resend_guard: bool = True

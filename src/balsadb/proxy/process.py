@@ -9,11 +9,10 @@ import signal
 
 import uvloop
 
+from balsadb.daemon import open_files, systemd
+from balsadb.daemon.event_log import event_log
 from balsadb.proxy.config import ProxyConfig
 from balsadb.proxy.server import SPARE_FILES, Proxy
-from balsadb.server.runtime import descriptors
-from balsadb.server.telemetry import systemd
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import format_addresses
 from balsadb.util.password_file import PASSWORD_VARIABLE
 
@@ -45,5 +44,5 @@ async def _serve(config: ProxyConfig) -> None:
 
 def run(config: ProxyConfig) -> None:
     """Run a proxy until SIGTERM or SIGINT. Raises UsageError."""
-    descriptors.raise_limit(config.max_clients + SPARE_FILES)
+    open_files.raise_limit(config.max_clients + SPARE_FILES)
     asyncio.run(_serve(config), loop_factory=uvloop.new_event_loop)

@@ -7,11 +7,11 @@ import contextlib
 
 from balsadb.client.config.tls import TlsSetting, client_context
 from balsadb.client.core.call import Address
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import ClientError, CommandError, UsageError
 from balsadb.proxy.config import ProxyConfig
 from balsadb.proxy.probe import PROBE_SECONDS, probe
 from balsadb.proxy.upstreams import Upstreams
-from balsadb.server.telemetry.event_log import event_log
 
 _ADVICE = (
     "let the proxy listen on a Unix socket that only your program may use. "

@@ -22,6 +22,9 @@ from balsadb.client.core.call import Address, Call
 from balsadb.client.core.cluster.cluster_map import ClusterMap
 from balsadb.client.core.router import Router
 from balsadb.client.transport.aio_sockets import AsyncSockets
+from balsadb.daemon import sockets
+from balsadb.daemon.event_log import event_log
+from balsadb.daemon.reloading import Reloaded
 from balsadb.errors import UsageError
 from balsadb.proxy import protection
 from balsadb.proxy.as_node import BEAT_SECONDS
@@ -29,9 +32,6 @@ from balsadb.proxy.client import DRAIN_SECONDS, ProxyClient
 from balsadb.proxy.clients import Clients
 from balsadb.proxy.config import ProxyConfig
 from balsadb.proxy.upstreams import OPTIONS, Upstreams
-from balsadb.server import sockets
-from balsadb.server.telemetry.event_log import event_log
-from balsadb.server.tls.reloading import Reloaded
 from balsadb.util.address import format_address, format_addresses, parse_address
 
 INPUT_BYTES_MAX: Final = 64 * 1024 * 1024

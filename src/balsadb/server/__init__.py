@@ -12,8 +12,7 @@
     tls/         certificates and handshakes
     runtime/     the drive loop, the disk, the clocks
     config/      settings, checked before anything is opened
-    telemetry/   the event log and counters
-    sockets.py   socket options
+    telemetry/   counters, and the events that are logged
 
 Each part imports only those listed below it. Everything here is I/O and wiring: the decisions, which must be
 deterministic, are made by the replica. docs/architecture/node.md describes how the parts work together.

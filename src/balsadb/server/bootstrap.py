@@ -21,6 +21,8 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from balsadb.daemon import systemd
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import UsageError
 from balsadb.raft.types import Member
 from balsadb.server.auth import protection
@@ -29,8 +31,6 @@ from balsadb.server.config import ServeConfig, parse_members
 from balsadb.server.node import Node
 from balsadb.server.peers.discovery import Discovery
 from balsadb.server.preflight import preflight
-from balsadb.server.telemetry import systemd
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.reports import ABANDONED_REASON
 from balsadb.storage.directory import former
 from balsadb.storage.directory.first_state import has_first_state, take_first_state

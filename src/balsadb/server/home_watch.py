@@ -11,11 +11,11 @@ import itertools
 from collections.abc import Sequence
 from typing import Final, Protocol
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import BalsaError, UsageError
 from balsadb.kv.protocol.shard_map import ShardMap, encode_map
 from balsadb.protocol.reply import ErrorReply, Reply
 from balsadb.replica.replica import Replica
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.reports import (
     ABANDONED_ADVICE,
     ABANDONED_REASON,

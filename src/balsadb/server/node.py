@@ -14,6 +14,7 @@ from functools import partial
 from types import TracebackType
 from typing import Self
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import UsageError
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.raft.types import NO_NODE, NodeId
@@ -54,7 +55,6 @@ from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.parts import Parts
 from balsadb.server.status.readiness import why_unready
 from balsadb.server.status.report import make_report
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.telemetry.incidents import Incidents
 from balsadb.server.tls.certificates import Certificates
 from balsadb.storage.state.transfer import INCOMING, Outgoing

@@ -8,6 +8,8 @@ import os
 import signal
 from typing import Any
 
+from balsadb.daemon import systemd
+from balsadb.daemon.event_log import event_log, forward_logging
 from balsadb.errors import UsageError
 from balsadb.kv.state.change_feed import ChangeFeed
 from balsadb.server.bootstrap import Bootstrap
@@ -17,8 +19,6 @@ from balsadb.server.peers import names
 from balsadb.server.peers.joining import RemovedError
 from balsadb.server.runtime.memory import owns_process
 from balsadb.server.runtime.watchdog import Watchdog
-from balsadb.server.telemetry import systemd
-from balsadb.server.telemetry.event_log import event_log, forward_logging
 
 
 async def _serve(config: ServeConfig, watchdog: Watchdog) -> None:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import BalsaError, LocalFault, StorageError
 from balsadb.kv.state.ownership import Crossings, Ownership, SlotTraffic
 from balsadb.kv.store.metadata import StateMetadata
@@ -26,7 +27,6 @@ from balsadb.server.runtime.data import NodeData
 from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.runtime.periodic import aligned
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.agent import Agent
 from balsadb.shards.broadcasts import Broadcasts
 from balsadb.shards.liveness import Liveness

@@ -7,6 +7,7 @@ from functools import lru_cache
 
 import pytest
 
+from balsadb.daemon import event_log
 from balsadb.protocol.reply import OK
 from balsadb.resp.decode import encode_command
 from balsadb.server.clients.dispatch import command_group
@@ -19,7 +20,6 @@ from balsadb.server.clients.net.client_input import (
 )
 from balsadb.server.clients.net.flow_control import FULL_MS_MAX, STUCK_MS_MAX, UNSENT_BYTES_HIGH
 from balsadb.server.clients.net.scheduler import TURN_COMMANDS_MAX, TURN_RESUMES_MAX
-from balsadb.server.telemetry import event_log
 from server.client_rig import Rig
 
 REFUSED = b"-ERR max number of clients reached\r\n"

@@ -5,9 +5,9 @@ import socket
 
 import pytest
 
+from balsadb.daemon.event_log import event_log
 from balsadb.server.peers import names
 from balsadb.server.peers.listen_host import listen_host
-from balsadb.server.telemetry.event_log import event_log
 
 
 @pytest.mark.parametrize(

@@ -10,9 +10,9 @@ from random import Random
 import pytest
 
 import balsadb.server
+from balsadb.daemon import event_log
 from balsadb.server.runtime import periodic
 from balsadb.server.runtime.periodic import Periodic
-from balsadb.server.telemetry import event_log
 from balsadb.sim.env.loop import ProcessLoop
 from balsadb.sim.env.scheduler import Scheduler
 from kit.waiting import until

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsadb.server.telemetry.event_log import BURST, JSON, LINE_BYTES_MAX, TEXT, EventLog
+from balsadb.daemon.event_log import BURST, JSON, LINE_BYTES_MAX, TEXT, EventLog
 
 
 class Kept:
@@ -134,7 +134,7 @@ def test_a_line_that_can_not_be_written_is_counted_in_the_next_one():
 
 WRITER = """
 import sys
-from balsadb.server.telemetry.event_log import LINE_BYTES_MAX, EventLog
+from balsadb.daemon.event_log import LINE_BYTES_MAX, EventLog
 sys.stdin.readline()
 for number in range(29):
     EventLog().say("x", number=number, message="x" * 2500)

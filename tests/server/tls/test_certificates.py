@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from balsadb.daemon import reloading
 from balsadb.errors import UsageError
-from balsadb.server.tls import reloading
 from balsadb.server.tls.certificates import Certificates, Files, names_in, names_node
 from balsadb.util.tls import shake_hands
 from certificates import KEY, sign

@@ -10,9 +10,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
 from balsadb.cli.failing import WRONG_USAGE
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import BalsaError, UsageError
 from balsadb.server.runtime.failure import EXIT_FAULT
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory.service import shard_path, shards_with_data
 from balsadb.testing import EXIT_WITH_STDIN
 from balsadb.util.password_file import PASSWORD_VARIABLE

@@ -17,9 +17,9 @@ import msgspec
 from balsadb.cli.failing import FAILED, sentences
 from balsadb.cli.serve.run import logged_failures
 from balsadb.cli.service.child import HELD_SIGNALS
+from balsadb.daemon import systemd
+from balsadb.daemon.event_log import event_log
 from balsadb.server.config import ServeConfig
-from balsadb.server.telemetry import systemd
-from balsadb.server.telemetry.event_log import event_log
 
 
 def _main() -> None:

@@ -14,11 +14,11 @@ from typing import Final
 import msgspec
 
 from balsadb.cli.failing import FAILED, WRONG_USAGE
+from balsadb.daemon.event_log import event_log
+from balsadb.daemon.systemd import READY
 from balsadb.kv.protocol.shard_map import HOME
 from balsadb.server.config import ServeConfig
 from balsadb.server.runtime.failure import EXIT_FAULT
-from balsadb.server.telemetry.event_log import event_log
-from balsadb.server.telemetry.systemd import READY
 
 COMMAND: Final = (sys.executable, "-P", "-m", "balsadb.cli.service")
 HELD_SIGNALS: Final = (signal.SIGHUP, signal.SIGINT)

@@ -14,14 +14,14 @@ from balsadb.cli.failing import FAILED, WRONG_USAGE
 from balsadb.cli.service import configs
 from balsadb.cli.service.child import STARTING, Child
 from balsadb.cli.service.placement import Placement
+from balsadb.daemon import systemd
+from balsadb.daemon.event_log import event_log, forward_logging
 from balsadb.errors import UsageError
 from balsadb.server.auth import protection
 from balsadb.server.auth.credentials import Credentials
 from balsadb.server.config import SETTINGS, ServeConfig
 from balsadb.server.runtime.failure import EXIT_FAULT
 from balsadb.server.runtime.watchdog import STOP_SECONDS_MAX
-from balsadb.server.telemetry import systemd
-from balsadb.server.telemetry.event_log import event_log, forward_logging
 from balsadb.storage.directory.service import lock_service, shards_with_data
 from balsadb.storage.io.files import OsFiles
 

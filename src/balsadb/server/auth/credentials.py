@@ -9,12 +9,12 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from balsadb.daemon.event_log import event_log
 from balsadb.server.auth import protection
 from balsadb.server.auth.default_user import Passwords
 from balsadb.server.config import SETTINGS, ServeConfig
 from balsadb.server.peers.client_ports import ClientPorts
 from balsadb.server.peers.trust import ImplicitSecrets, PeerTrust, Secrets
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.certificates import Certificates, Files
 from balsadb.server.tls.expiry import Expiry
 from balsadb.util.address import parse_address

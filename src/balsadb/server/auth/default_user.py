@@ -12,9 +12,9 @@ import os
 from codecs import BOM_UTF8
 from collections.abc import Callable, Sequence
 
+from balsadb.daemon.event_log import event_log
+from balsadb.daemon.reloading import Reloaded
 from balsadb.server.config import ServeConfig
-from balsadb.server.telemetry.event_log import event_log
-from balsadb.server.tls.reloading import Reloaded
 from balsadb.util.password_file import (
     PASSWORD_VARIABLE,
     PASSWORDS_MAX,

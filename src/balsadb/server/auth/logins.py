@@ -28,12 +28,12 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
+from balsadb.daemon.event_log import event_log
 from balsadb.protocol.reply import ErrorReply
 from balsadb.server.auth.accounts import Accounts, Identity
 from balsadb.server.auth.passwords import ANY, DEFAULT, WRONG_PASSWORD, matching
 from balsadb.server.auth.user_changes import Loggable, has_secrets, make_loggable
 from balsadb.server.runtime.periodic import Periodic
-from balsadb.server.telemetry.event_log import event_log
 
 CHECKS_MAX: Final = 2
 """Limit on concurrent password checks. Each takes a thread and 16 MiB of memory for scrypt."""

@@ -9,8 +9,8 @@ from __future__ import annotations
 import stat
 from typing import TYPE_CHECKING
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import UsageError
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import is_loopback, parse_address
 
 if TYPE_CHECKING:

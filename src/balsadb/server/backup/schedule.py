@@ -23,6 +23,7 @@ from typing import Final
 
 import msgspec
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import BalsaError
 from balsadb.protocol.reply import ErrorReply
 from balsadb.raft.types import Millis, NodeId
@@ -31,7 +32,6 @@ from balsadb.server.clients.commands.view import NodeStatus
 from balsadb.server.peers import joining
 from balsadb.server.runtime.clock import Clock
 from balsadb.server.runtime.ticker import TICK_SECONDS
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.backup.saved import Outcome
 
 LOOK_SECONDS: Final = 10.0

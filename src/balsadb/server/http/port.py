@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import UsageError
 from balsadb.server.auth import protection
 from balsadb.server.auth.credentials import make_certificates
@@ -19,7 +20,6 @@ from balsadb.server.http import default_address
 from balsadb.server.peers.listen_host import listen_host, other_hosts
 from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.survey import Survey
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import parse_address
 
 HTTP_CONNECTIONS_MAX: Final = 32

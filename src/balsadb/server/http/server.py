@@ -24,6 +24,7 @@ from typing import Final
 import msgspec
 from aiohttp import web
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import UsageError
 from balsadb.protocol.reply import ErrorReply
 from balsadb.server.backup.taking import Backups, Unavailable
@@ -36,7 +37,6 @@ from balsadb.server.runtime.disk_budget import READER_SECONDS_MAX
 from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.metrics import CONTENT_TYPE, Metrics
 from balsadb.server.status.survey import Survey
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.certificates import Certificates
 from balsadb.server.tls.listener import TlsListener
 from balsadb.util.address import format_address

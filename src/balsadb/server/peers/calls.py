@@ -8,9 +8,9 @@ import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Final
 
+from balsadb.daemon import sockets
 from balsadb.errors import ProtocolError
 from balsadb.raft.types import NodeId
-from balsadb.server import sockets
 from balsadb.server.peers import names
 from balsadb.server.peers.snapshots import STEP_SECONDS_MAX, TransferChannel
 from balsadb.server.peers.trust import Introduction, PeerTrust, Untrusted, certificate_of

@@ -18,18 +18,18 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, cast
 
+from balsadb.daemon import sockets
+from balsadb.daemon.event_log import Level, event_log
 from balsadb.errors import ProtocolError
 from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.raft.types import NodeId
 from balsadb.replica.messages import PeerMessage
-from balsadb.server import sockets
 from balsadb.server.peers import names
 from balsadb.server.peers.addresses import AddressBook
 from balsadb.server.peers.admission import Admission
 from balsadb.server.peers.snapshots import Inbox, SnapshotReceiver
 from balsadb.server.peers.trust import Introduction, PeerTrust, Reception, Untrusted, certificate_of
 from balsadb.server.runtime.driver import Driver
-from balsadb.server.telemetry.event_log import Level, event_log
 from balsadb.server.tls.listener import TlsListener
 from balsadb.shards.parting import is_between_parent_and_child
 from balsadb.util.address import format_address

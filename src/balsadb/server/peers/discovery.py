@@ -19,6 +19,7 @@ from typing import Final
 
 import msgspec
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import ProtocolError, UsageError
 from balsadb.kv.protocol.batch import FORMAT_VERSION
 from balsadb.kv.protocol.shard_map import Shard, ShardMap
@@ -29,7 +30,6 @@ from balsadb.server.peers import joining
 from balsadb.server.peers.calls import Calls
 from balsadb.server.peers.client_ports import ClientPorts
 from balsadb.server.peers.trust import PeerTrust
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.reports import read_report
 from balsadb.util.address import format_address, parse_address
 from balsadb.wire.frame import PROTOCOL_VERSION, Hello

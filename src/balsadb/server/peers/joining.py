@@ -15,16 +15,16 @@ from typing import Any
 
 import msgspec
 
+from balsadb.daemon import sockets
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import ProtocolError, UsageError
 from balsadb.protocol.reply import ErrorReply, MapReply, Reply, Status
 from balsadb.raft.types import Configuration, Member, NodeId
 from balsadb.replica.replica import Replica
 from balsadb.resp.decode import ReplyParser, encode_command
-from balsadb.server import sockets
 from balsadb.server.config import ServeConfig
 from balsadb.server.peers import names
 from balsadb.server.peers.client_ports import CONNECT_SECONDS_MAX, ClientPorts
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import parse_address
 from balsadb.util.tls import describe, is_spoken_at
 

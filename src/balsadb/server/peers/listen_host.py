@@ -10,9 +10,9 @@ import socket
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from balsadb.daemon.event_log import event_log
 from balsadb.server.config import ServeConfig
 from balsadb.server.peers import names
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import is_loopback, parse_address
 
 OWN_NAME_ON_DEBIAN: Final = "127.0.1.1"

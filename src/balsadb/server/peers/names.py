@@ -18,8 +18,8 @@ import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import UsageError
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import is_ip_address, parse_address
 
 LOOKUP_SECONDS_MAX = 2.0

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import StorageError
 from balsadb.server.peers.trust import PeerTrust, Secrets
 from balsadb.server.runtime.failure import stop_process
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory import peer_plaintext
 from balsadb.storage.directory.datadir import DataDirectory
 from balsadb.storage.io.files import Files

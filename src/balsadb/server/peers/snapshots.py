@@ -14,6 +14,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Container
 from contextlib import AbstractAsyncContextManager
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import LocalFault, ProtocolError
 from balsadb.kv.apply.stored import load_sessions
 from balsadb.kv.state.sessions import Sessions
@@ -23,7 +24,6 @@ from balsadb.server.runtime.checkpoints import CheckpointWriter
 from balsadb.server.runtime.driver import Driver
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.runtime.ticker import TICK_SECONDS
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.state.rocksdb import StateDirectory, StateStore
 from balsadb.storage.state.transfer import Incoming, Outgoing
 from balsadb.wire.frame import FrameDecoder, encode_transfer

@@ -26,12 +26,12 @@ from typing import Any, Final
 
 import msgspec
 
+from balsadb.daemon.event_log import event_log
+from balsadb.daemon.reloading import Reloaded
 from balsadb.errors import ProtocolError, UsageError
 from balsadb.raft.types import NodeId
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.certificates import Certificates, names_in, names_node, node_uri
 from balsadb.server.tls.dialling import dial
-from balsadb.server.tls.reloading import Reloaded
 from balsadb.util import tls
 from balsadb.util.text_file import read_secret
 from balsadb.util.tls import HANDSHAKE_SECONDS_MAX, SHUTDOWN_SECONDS_MAX

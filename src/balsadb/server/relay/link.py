@@ -7,11 +7,11 @@ import contextlib
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from balsadb.daemon import sockets
 from balsadb.errors import ProtocolError
 from balsadb.protocol.reply import Reply
 from balsadb.resp.decode import encode_command
 from balsadb.resp.frames import ReplyFramer, decode_frame
-from balsadb.server import sockets
 from balsadb.server.clients.services.subscriptions import Kind
 
 READ_BYTES: Final = 16 * 1024

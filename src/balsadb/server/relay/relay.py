@@ -12,6 +12,7 @@ import itertools
 from collections.abc import Callable
 from typing import Final
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import BalsaError, ProtocolError
 from balsadb.kv.protocol.shard_map import Shard, ShardMap
 from balsadb.protocol.command_slots import CHANNELS_SLOT
@@ -23,7 +24,6 @@ from balsadb.server.clients.services.subscriptions import WORDS, Kind
 from balsadb.server.peers.client_ports import ClientPorts
 from balsadb.server.relay.audience import Audience
 from balsadb.server.relay.link import Link
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.shards.reports import ASK_FOR_REPORT, read_report
 from balsadb.util.address import parse_address
 

@@ -14,6 +14,7 @@ from functools import partial
 from time import perf_counter
 from typing import Any, Final
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import BalsaError
 from balsadb.kv.store.cached_store import CachedStore
 from balsadb.kv.store.checkpoint import Batch, Checkpoint
@@ -22,7 +23,6 @@ from balsadb.server.runtime.disk import Log
 from balsadb.server.runtime.failure import stop_process
 from balsadb.server.runtime.memory import freeze_live_objects, owns_process
 from balsadb.server.telemetry.counters import Histogram
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.state.rocksdb import STALL_SECONDS, StateStore
 
 REST_SECONDS: Final = 0.0015

@@ -9,6 +9,7 @@ import random
 import secrets
 from collections.abc import Awaitable
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import DataError, UsageError
 from balsadb.kv.apply.machine import StateMachine
 from balsadb.kv.protocol.shard_map import ShardMap
@@ -23,7 +24,6 @@ from balsadb.replica.limits import ReplicaOptions, staggered
 from balsadb.replica.replica import Replica
 from balsadb.server.config import ServeConfig
 from balsadb.server.runtime.ticker import TICK_MS
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory.datadir import DataDirectory, check_permissions
 from balsadb.storage.directory.opening import open_log
 from balsadb.storage.directory.search_files import SearchDirectory

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from time import monotonic
 from typing import Final
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import LocalFault
 from balsadb.kv.protocol.shard_map import ShardMap
 from balsadb.replica.replica import Replica
@@ -14,7 +15,6 @@ from balsadb.server.runtime.disk_budget import Budget, must_close_views, plan, w
 from balsadb.server.runtime.live_size import LiveSize
 from balsadb.server.runtime.periodic import Periodic
 from balsadb.server.runtime.tombstones import TombstonePurge
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.directory.search_files import SearchDirectory
 from balsadb.storage.state.rocksdb import Compaction
 from balsadb.storage.state.usage import Usage

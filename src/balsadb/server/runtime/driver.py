@@ -12,6 +12,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import EntriesLost, ProtocolError
 from balsadb.protocol.reply import Publication
 from balsadb.raft.messages import Append, Propose
@@ -29,7 +30,6 @@ from balsadb.server.runtime.failure import stop_for
 from balsadb.server.runtime.log_io import Disk, LogIO
 from balsadb.server.runtime.state_io import StateIO
 from balsadb.server.runtime.ticker import Ticker
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.wal.log import WalWrite
 
 _SUBSCRIBER_REPORT: Final = SubscriberReport  # a local alias saves a lookup per message, even under mypyc

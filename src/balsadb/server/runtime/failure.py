@@ -7,8 +7,8 @@ import traceback
 from collections.abc import Callable
 from typing import Final, NoReturn
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import BalsaError
-from balsadb.server.telemetry.event_log import event_log
 
 EXIT_FAULT: Final = 3
 """Exit status of a node that stopped, or refused to start, because of a disk error, corrupt data or a broken

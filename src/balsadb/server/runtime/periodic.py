@@ -13,7 +13,7 @@ from collections.abc import Callable
 from math import ceil
 from typing import Final
 
-from balsadb.server.telemetry.event_log import event_log
+from balsadb.daemon.event_log import event_log
 
 GRID_SECONDS: Final = 0.2
 """Tasks run at multiples of this, or of their own period if that is shorter."""

@@ -21,10 +21,10 @@ import time
 import traceback
 from typing import Final
 
+from balsadb.daemon.event_log import event_log
 from balsadb.replica.replica import Replica
 from balsadb.server.runtime import failure
 from balsadb.server.runtime.periodic import Periodic
-from balsadb.server.telemetry.event_log import event_log
 
 EXIT_HUNG: Final = 4
 """Exit status of a node that the watchdog has stopped. A restart may help."""

@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec.structs import asdict, replace
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import ProtocolError
 from balsadb.kv.protocol.shard_map import Shard
 from balsadb.protocol.reply import ErrorReply, Reply
@@ -29,7 +30,6 @@ from balsadb.server.status.history import HOUR_MAX, SAMPLES_MAX, Sample, Samples
 from balsadb.server.status.introspection import Introspection
 from balsadb.server.status.report import Figures, Report
 from balsadb.server.status.shard_health import NodeHealth, describe_shard
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.address import format_address, is_loopback, parse_address
 from balsadb.util.tls import describe
 

@@ -1,1 +1,1 @@
-"""The event log, and the counters that a node updates while it works."""
+"""The counters that a node updates while it works, and the changes that it logs."""

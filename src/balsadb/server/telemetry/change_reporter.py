@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Set
 
+from balsadb.daemon.event_log import event_log
 from balsadb.kv.protocol.features import NEWEST, OLDEST_SERVED, first_release
 from balsadb.kv.state.cluster_settings import ClusterSettings
 from balsadb.kv.state.observations import Observations
 from balsadb.raft.core import Core
 from balsadb.raft.types import NodeId
-from balsadb.server.telemetry.event_log import event_log
 
 
 class ChangeReporter:

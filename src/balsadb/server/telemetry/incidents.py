@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from balsadb.daemon.event_log import event_log
 from balsadb.kv.state.faults import Fault
 from balsadb.raft.types import Index, Millis
 from balsadb.replica.recovery.incidents import (
@@ -16,7 +17,6 @@ from balsadb.replica.recovery.incidents import (
     Suspect,
     Unresolved,
 )
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.storage.repair.entry_summary import name_position
 
 

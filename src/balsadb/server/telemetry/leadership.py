@@ -10,10 +10,10 @@ from collections import deque
 from collections.abc import Callable, Set
 from typing import Final, NamedTuple
 
+from balsadb.daemon.event_log import event_log
 from balsadb.raft.core import Core
 from balsadb.raft.roles import Candidate, Follower, Leader, Role
 from balsadb.raft.types import NO_NODE, Millis, NodeId, Term
-from balsadb.server.telemetry.event_log import event_log
 
 CHANGES_MAX: Final = 32
 """Number of recent leader changes that are kept."""

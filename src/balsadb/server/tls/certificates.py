@@ -12,10 +12,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from balsadb.daemon.event_log import event_log
+from balsadb.daemon.reloading import Reloaded
 from balsadb.errors import UsageError
 from balsadb.raft.types import NodeId
-from balsadb.server.telemetry.event_log import event_log
-from balsadb.server.tls.reloading import Reloaded
 from balsadb.util import tls
 from balsadb.util.printable import printable
 from balsadb.util.text_file import check_private

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from balsadb.daemon.event_log import event_log
 from balsadb.server.runtime.periodic import Periodic
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.certificates import Certificates
 from balsadb.util.validity import DAY_SECONDS, WARNING_SECONDS, Certificate, Validity, common_name, end_of
 

@@ -13,7 +13,7 @@ import asyncio
 import socket
 from collections.abc import Callable
 
-from balsadb.server.telemetry.event_log import event_log
+from balsadb.daemon.event_log import event_log
 from balsadb.server.tls.certificates import Certificates
 from balsadb.util.address import format_address
 from balsadb.util.tls import HANDSHAKE_SECONDS_MAX, SHUTDOWN_SECONDS_MAX, describe

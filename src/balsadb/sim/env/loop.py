@@ -16,9 +16,9 @@ from contextvars import Context
 from functools import partial
 from typing import Any, Final, NoReturn, cast
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import InvariantError
 from balsadb.server.runtime import failure
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.sim.env.disk import Interrupted
 from balsadb.sim.env.scheduler import Scheduler, draw_below
 from balsadb.sim.failures import ProcessEnd

@@ -17,6 +17,7 @@ import asyncio
 from functools import partial
 from typing import Final, cast
 
+from balsadb.daemon.event_log import event_log
 from balsadb.protocol.errors import ViewClosed
 from balsadb.protocol.reply import ErrorReply
 from balsadb.replica.reads.confirmation import unwrap
@@ -43,7 +44,6 @@ from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.clients.net.reply_queue import OUTPUT_BYTES_HIGH, ReplyQueue
 from balsadb.server.clients.net.reply_weight import unread_bytes
 from balsadb.server.clients.services.fan_out import Unencoded
-from balsadb.server.telemetry.event_log import event_log
 
 SMALL_INPUT_BYTES: Final = 512
 """Input of at most this size is still accepted after a turn has reached `scheduler.TURN_COMMANDS_MAX`, up to

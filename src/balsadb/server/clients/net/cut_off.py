@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from balsadb.daemon.event_log import event_log
 from balsadb.replica.replica import Replica
 from balsadb.server.clients.net.base import Client
 from balsadb.server.clients.net.heartbeats import Heartbeats
 from balsadb.server.runtime.periodic import Periodic
-from balsadb.server.telemetry.event_log import event_log
 
 SWEEP_SECONDS: Final = 0.05
 PLAIN_SWEEPS: Final = 20

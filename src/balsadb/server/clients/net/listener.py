@@ -7,12 +7,12 @@ import os
 from collections.abc import Callable
 from typing import Final, cast
 
-from balsadb.server import sockets
+from balsadb.daemon import sockets
+from balsadb.daemon.event_log import event_log
 from balsadb.server.clients.net.connection import ClientConnection
 from balsadb.server.clients.net.preauth_connection import LoginConnection
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.clients.net.unix_socket import UnixSocket
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.server.tls.certificates import Certificates
 from balsadb.server.tls.listener import TlsListener
 from balsadb.util.validity import Certificate

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import Final
 
+from balsadb.daemon.event_log import event_log
 from balsadb.server.clients.net.base import Client
 from balsadb.server.clients.net.scheduler import Scheduler
-from balsadb.server.telemetry.event_log import event_log
 
 BUFFERED_BYTES_MAX: Final = 128 * 1024 * 1024
 """Limit on the total memory of all clients' unfinished commands, open MULTIs and unread replies.

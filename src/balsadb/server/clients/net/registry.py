@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
+from balsadb.daemon import sockets
 from balsadb.kv.state.cluster_settings import DEFAULT_SETTINGS
 from balsadb.protocol.errors import CommandFailed
 from balsadb.protocol.reply import ErrorReply, Publication, Reply
@@ -16,7 +17,6 @@ from balsadb.replica.replica import Replica
 from balsadb.replica.requests.refusals import removed_refusal
 from balsadb.replica.requests.request import Request
 from balsadb.resp.encode import encode_reply
-from balsadb.server import sockets
 from balsadb.server.auth.logins import Logins
 from balsadb.server.auth.passwords import DEFAULT, NO_USER
 from balsadb.server.clients.commands.client import describe

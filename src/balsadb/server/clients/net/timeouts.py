@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from balsadb.daemon.event_log import event_log
 from balsadb.replica.replica import Replica
 from balsadb.server.clients.net.base import Client
 from balsadb.server.clients.net.departures import check_departure
@@ -13,7 +14,6 @@ from balsadb.server.clients.net.memory_limit import ClientMemoryLimit
 from balsadb.server.clients.net.scheduler import Scheduler
 from balsadb.server.runtime.memory import give_back
 from balsadb.server.runtime.periodic import Periodic
-from balsadb.server.telemetry.event_log import event_log
 
 SWEEP_SECONDS: Final = 1.0
 """Interval between checks for stuck clients."""

@@ -12,8 +12,8 @@ import os
 import time
 from collections.abc import Callable, Sequence
 
+from balsadb.daemon.event_log import event_log
 from balsadb.errors import UsageError
-from balsadb.server.telemetry.event_log import event_log
 from balsadb.util.text_file import stamps
 
 RETRY_SECONDS = 10.0
