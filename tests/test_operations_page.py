@@ -82,7 +82,7 @@ def events_said() -> set[str]:
     """Return the first argument of everything that is said to the event log."""
     trees = [
         ast.parse(path.read_text())
-        for part in ("server", "daemon", "shards", "cli/service")
+        for part in ("server", "daemon", "shards", "service")
         for path in (SOURCE / part).rglob("*.py")
     ]
     calls = [node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call) and node.args]

@@ -11,7 +11,7 @@ import pytest
 from fake_node import FakeNode
 from scripted_server import close_after_doing, keep_silent, refuse_data, say, serve
 
-from balsadb.cli.bench.loops import Load
+from balsadb.bench.loops import Load
 from balsadb.cli.failing import sentences
 from balsadb.cli.main import app
 from balsadb.resp.parser import CommandParser
@@ -193,7 +193,7 @@ def test_what_a_broken_connection_leaves_open_is_an_error_and_the_client_comes_b
 
 
 def test_what_is_never_answered_is_an_error_and_the_measurement_ends(run, server, monkeypatch):
-    monkeypatch.setattr("balsadb.cli.bench.loops.DRAIN_SECONDS", 0.2)
+    monkeypatch.setattr("balsadb.bench.loops.DRAIN_SECONDS", 0.2)
     server.acts = (*LOOKS, *[keep_silent] * 4, serve)
     status, out, _ = run(server.server, "--operation", "set", "--json")
     (facts,) = json.loads(out)["runs"][0]["commands"]

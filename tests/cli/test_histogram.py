@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsadb.cli.histogram import DURATION_NS_MAX, RELATIVE_ERROR, Histogram
+from balsadb.bench.histogram import DURATION_NS_MAX, RELATIVE_ERROR, Histogram
 
 durations = st.integers(0, DURATION_NS_MAX) | st.integers(0, 300) | st.integers(100_000, 5_000_000)
 percents = st.floats(0, 100) | st.sampled_from([0, 50, 95, 99, 99.9, 100])

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsadb.cli.bench.load import ERROR_WORDS_MAX, LINE_BYTES_MAX, Commands, ReplyCounter, Schedule, Tally
+from balsadb.bench.load import ERROR_WORDS_MAX, LINE_BYTES_MAX, Commands, ReplyCounter, Schedule, Tally
 from balsadb.errors import ProtocolError
 from balsadb.resp.parser import CommandParser
 

@@ -8,13 +8,13 @@ import os
 import pytest
 from msgspec.structs import replace
 
-from balsadb.cli.service import configs, ports
-from balsadb.cli.service.addresses import Layout
-from balsadb.cli.service.supervisor import supervise
 from balsadb.errors import UsageError
 from balsadb.raft.types import Member
 from balsadb.server.config import make_config
 from balsadb.server.node import Node
+from balsadb.service import configs, ports
+from balsadb.service.addresses import Layout
+from balsadb.service.supervisor import supervise
 from balsadb.storage.directory.service import Offsets, read_offsets
 from balsadb.testing import free_ports
 

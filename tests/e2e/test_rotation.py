@@ -23,7 +23,7 @@ from redis.retry import Retry
 import balsadb.redis
 import balsadb.redis.asyncio
 from balsadb import BlockingClerk, Tls
-from balsadb.cli.certs.tree import Tree
+from balsadb.certs.tree import Tree
 from balsadb.client.config.credentials import Credentials
 from balsadb.client.tools.ask import ask, pairs
 from balsadb.errors import ClientError, ProtocolError

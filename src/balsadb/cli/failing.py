@@ -8,14 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from balsadb.errors import AuthenticationError, BalsaError, UsageError
+from balsadb.util.exit_status import FAILED, INTERRUPTED, WRONG_USAGE
 from balsadb.util.printable import say
-
-FAILED = 1
-WRONG_USAGE = 2
-NO_ANSWER = 3
-"""Exit status when no server replies, in commands such as `get`, where status 1 means "no such key"."""
-INTERRUPTED = 130
-"""The conventional exit status after Ctrl-C."""
 
 TRACEBACK = "BALSADB_TRACEBACK"
 """Environment variable that enables tracebacks of unexpected errors."""

@@ -12,10 +12,10 @@ from typing import Annotated
 
 import typer
 
+from balsadb.cli import certificates as certs
 from balsadb.cli.bench.command import bench
-from balsadb.cli.certs import command as certs
 from balsadb.cli.contact import with_contact
-from balsadb.cli.failing import FAILED, NO_ANSWER, sentences
+from balsadb.cli.failing import sentences
 from balsadb.cli.flags import Database, HttpPorts, Json, Seconds, Without
 from balsadb.cli.member import command as member
 from balsadb.cli.migration import export, import_
@@ -28,6 +28,7 @@ from balsadb.cli.shard import command as shard
 from balsadb.cli.streams import open_standard_streams
 from balsadb.cli.upgrade import command as upgrade
 from balsadb.client.tools.contact import Contact
+from balsadb.util.exit_status import FAILED, NO_ANSWER
 from balsadb.version import __version__, is_compiled
 
 app = typer.Typer(

@@ -9,12 +9,12 @@ from typing import Annotated
 import typer
 
 from balsadb.cli.contact import with_contact
-from balsadb.cli.failing import FAILED
 from balsadb.cli.flags import HttpPorts, Seconds, Without
 from balsadb.cli.signals import stopped_like_ctrl_c
 from balsadb.client.config.resolution import find_target
 from balsadb.client.tools.contact import Contact
 from balsadb.errors import UsageError
+from balsadb.util.exit_status import FAILED
 from balsadb.util.printable import say
 
 

@@ -6,7 +6,7 @@ import json
 import os
 import time
 
-from balsadb.cli.certs.authority import Identity, host_names, issue, uri_names
+from balsadb.certs.authority import Identity, host_names, issue, uri_names
 from deploy.kubernetes.control_plane import ControlPlane
 
 

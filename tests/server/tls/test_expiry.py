@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsadb.certs.authority import host_names, issue
 from balsadb.cli.answers import Answer, Cluster
-from balsadb.cli.certs.authority import host_names, issue
 from balsadb.cli.diagnosis.findings import Severity
 from balsadb.cli.diagnosis.rules import diagnose
 from balsadb.cli.own_certificates import own_certificates

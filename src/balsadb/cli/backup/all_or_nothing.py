@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from balsadb.cli.failing import FAILED
 from balsadb.cli.signals import stopped_like_ctrl_c
 from balsadb.errors import AuthenticationError, BalsaError, DataError, UsageError
 from balsadb.storage.io.stalls import watching
+from balsadb.util.exit_status import FAILED
 from balsadb.util.printable import say
 
 STALL_SECONDS_MIN: Final = 10.0

@@ -19,10 +19,9 @@ from typing import TYPE_CHECKING, Any
 
 import uvloop
 
-from balsadb.cli.bench.load import OPERATIONS, Commands, ReplyCounter, Tally
-from balsadb.cli.bench.loops import CONNECT_SECONDS, Load, check_login
-from balsadb.cli.failing import FAILED, INTERRUPTED
-from balsadb.cli.histogram import Histogram
+from balsadb.bench.histogram import Histogram
+from balsadb.bench.load import OPERATIONS, Commands, ReplyCounter, Tally
+from balsadb.bench.loops import CONNECT_SECONDS, Load, check_login
 from balsadb.cli.output import print_json
 from balsadb.cli.shard.choice import first_shard
 from balsadb.cli.shard.family import ask_all
@@ -43,6 +42,7 @@ from balsadb.errors import (
     UsageError,
 )
 from balsadb.util.address import format_address, format_addresses
+from balsadb.util.exit_status import FAILED, INTERRUPTED
 from balsadb.util.printable import say
 
 if TYPE_CHECKING:

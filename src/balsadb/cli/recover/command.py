@@ -10,9 +10,9 @@ from typing import Annotated
 import typer
 
 from balsadb.cli.contact import with_contact
-from balsadb.cli.failing import FAILED
 from balsadb.cli.flags import Json, Seconds
 from balsadb.client.tools.contact import Contact
+from balsadb.util.exit_status import FAILED
 
 
 @with_contact

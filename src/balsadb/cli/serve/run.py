@@ -9,12 +9,12 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
-from balsadb.cli.failing import WRONG_USAGE
 from balsadb.daemon.event_log import event_log
 from balsadb.errors import BalsaError, UsageError
 from balsadb.server.runtime.failure import EXIT_FAULT
 from balsadb.storage.directory.service import shard_path, shards_with_data
 from balsadb.testing import EXIT_WITH_STDIN
+from balsadb.util.exit_status import WRONG_USAGE
 from balsadb.util.password_file import PASSWORD_VARIABLE
 
 DRAIN_SECONDS = 10.0
@@ -46,7 +46,7 @@ def serve(settings: Mapping[str, object], config_file: str | None) -> None:
             )
     with logged_failures():
         if config.shards:
-            from balsadb.cli.service.supervisor import supervise
+            from balsadb.service.supervisor import supervise
 
             raise SystemExit(supervise(config))
 

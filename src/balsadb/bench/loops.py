@@ -17,7 +17,7 @@ from random import random
 from time import perf_counter_ns
 from typing import cast
 
-from balsadb.cli.bench.load import OPERATIONS, Commands, ReplyCounter, Schedule, Tally
+from balsadb.bench.load import OPERATIONS, Commands, ReplyCounter, Schedule, Tally
 from balsadb.client.config.servers import describe_failure
 from balsadb.client.config.tls import client_context
 from balsadb.client.core.call import Address

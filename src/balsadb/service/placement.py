@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from balsadb.cli.service import addresses, configs, ports
 from balsadb.daemon.event_log import event_log
 from balsadb.errors import StorageError, UsageError
 from balsadb.server.config import ServeConfig
 from balsadb.server.peers.client_ports import ClientPorts
+from balsadb.service import addresses, configs, ports
 from balsadb.storage.directory import service as directory
 from balsadb.storage.directory.service import Offsets
 from balsadb.storage.io.files import OsFiles

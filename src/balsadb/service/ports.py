@@ -11,11 +11,11 @@ import itertools
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from balsadb.cli.service.addresses import Layout
-from balsadb.cli.service.configs import listeners
 from balsadb.kv.protocol.shard_map import HOME
 from balsadb.raft.types import NO_NODE, Member
 from balsadb.server.config import ServeConfig
+from balsadb.service.addresses import Layout
+from balsadb.service.configs import listeners
 from balsadb.storage.directory.service import Offsets
 from balsadb.util.address import parse_address
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from itertools import cycle
 from random import Random
 
-from balsadb.cli.histogram import Histogram
+from balsadb.bench.histogram import Histogram
 from balsadb.errors import ProtocolError
 from balsadb.resp.decode import encode_command
 

@@ -14,12 +14,13 @@ import threading
 
 import msgspec
 
-from balsadb.cli.failing import FAILED, sentences
+from balsadb.cli.failing import sentences
 from balsadb.cli.serve.run import logged_failures
-from balsadb.cli.service.child import HELD_SIGNALS
 from balsadb.daemon import systemd
 from balsadb.daemon.event_log import event_log
 from balsadb.server.config import ServeConfig
+from balsadb.service.child import HELD_SIGNALS
+from balsadb.util.exit_status import FAILED
 
 
 def _main() -> None:

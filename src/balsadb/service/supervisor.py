@@ -10,10 +10,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from balsadb.cli.failing import FAILED, WRONG_USAGE
-from balsadb.cli.service import configs
-from balsadb.cli.service.child import STARTING, Child
-from balsadb.cli.service.placement import Placement
 from balsadb.daemon import systemd
 from balsadb.daemon.event_log import event_log, forward_logging
 from balsadb.errors import UsageError
@@ -22,8 +18,12 @@ from balsadb.server.auth.credentials import Credentials
 from balsadb.server.config import SETTINGS, ServeConfig
 from balsadb.server.runtime.failure import EXIT_FAULT
 from balsadb.server.runtime.watchdog import STOP_SECONDS_MAX
+from balsadb.service import configs
+from balsadb.service.child import STARTING, Child
+from balsadb.service.placement import Placement
 from balsadb.storage.directory.service import lock_service, shards_with_data
 from balsadb.storage.io.files import OsFiles
+from balsadb.util.exit_status import FAILED, WRONG_USAGE
 
 KILL_SECONDS: Final = STOP_SECONDS_MAX + 2
 """When a stopping node is killed, if its own watchdog has not ended it."""

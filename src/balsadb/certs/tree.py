@@ -10,7 +10,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final
 
-from balsadb.cli.certs.authority import CA_DAYS, Identity, host_names, issue, uri_names
+from balsadb.certs.authority import CA_DAYS, Identity, host_names, issue, uri_names
 from balsadb.errors import UsageError
 from balsadb.util.address import is_ip_address
 from balsadb.util.certs_directory import FILES

@@ -13,12 +13,12 @@ from typing import Final
 
 import msgspec
 
-from balsadb.cli.failing import FAILED, WRONG_USAGE
 from balsadb.daemon.event_log import event_log
 from balsadb.daemon.systemd import READY
 from balsadb.kv.protocol.shard_map import HOME
 from balsadb.server.config import ServeConfig
 from balsadb.server.runtime.failure import EXIT_FAULT
+from balsadb.util.exit_status import FAILED, WRONG_USAGE
 
 COMMAND: Final = (sys.executable, "-P", "-m", "balsadb.cli.service")
 HELD_SIGNALS: Final = (signal.SIGHUP, signal.SIGINT)

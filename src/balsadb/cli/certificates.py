@@ -14,7 +14,7 @@ from balsadb.errors import UsageError
 from balsadb.util.printable import say
 
 if TYPE_CHECKING:
-    from balsadb.cli.certs.tree import Tree
+    from balsadb.certs.tree import Tree
 
 app = typer.Typer(no_args_is_help=True, help="Make and renew the certificates of a cluster and its clients.")
 
@@ -25,7 +25,7 @@ Days = Annotated[int, typer.Option(metavar="DAYS", min=1, max=3_650, help="How l
 
 def _tree(root: Path) -> Tree:
     try:
-        from balsadb.cli.certs.tree import Tree
+        from balsadb.certs.tree import Tree
     except ModuleNotFoundError:
         install = f"{shlex.quote(sys.executable)} -m pip install cryptography"
         raise UsageError(f"balsadb certs needs the package cryptography: {install}") from None
@@ -60,7 +60,7 @@ def init(
     balsadb certs init certs db1,10.0.0.1 db2,10.0.0.2 db3,10.0.0.3
     """
     tree = _tree(root)
-    from balsadb.cli.certs.tree import ANY_ID, AUTHORITY, split_hosts
+    from balsadb.certs.tree import ANY_ID, AUTHORITY, split_hosts
 
     names = [split_hosts(node) for node in nodes]
     if len({"client", *(hosts[0] for hosts in names)}) <= len(names):
@@ -92,7 +92,7 @@ def add(
     balsadb certs add certs db4
     """
     tree = _tree(root)
-    from balsadb.cli.certs.tree import split_hosts
+    from balsadb.certs.tree import split_hosts
 
     _say_node(*tree.add_node(split_hosts(node), None if id is None else str(id), days))
 
@@ -107,7 +107,7 @@ def client(
     balsadb certs client certs shop
     """
     tree = _tree(root)
-    from balsadb.cli.certs.tree import split_hosts
+    from balsadb.certs.tree import split_hosts
 
     say(f"{tree.add_client(split_hosts(name)[0], days)}: for clients")
 

@@ -1,0 +1,1 @@
+"""The load generator of `balsadb bench`: its commands, its clients and their latencies."""
