@@ -16,7 +16,7 @@ from pathlib import Path
 import balsadb
 
 SOURCE = Path(balsadb.__file__).parent
-NOT_SENT = ("client/", "cli/", "sim/", "protocol/reply.py", "resp/decode.py", "resp/encode.py")
+NOT_SENT = ("client/", "cli/", "bench/", "sim/", "protocol/reply.py", "resp/decode.py", "resp/encode.py")
 """Parts that receive errors, or pass on those that others made."""
 HOLE = "…"
 _RAW = re.compile(rb"-([A-Z]+ [^\r\n]+)\r\n")

@@ -85,7 +85,7 @@ def test_the_clerk_takes_each_error_as_the_table_says():
 def test_only_the_state_machine_settles_what_an_earlier_attempt_left_open():
     for text in ERRORS:
         if judge(filled(text)) is ErrorClass.ANSWERED and not is_local(text):
-            assert all(name.startswith("kv/") for name in sent_errors()[text]), text
+            assert all(name.startswith(("kv/", "protocol/")) for name in sent_errors()[text]), text
 
 
 def test_every_error_that_steers_a_client_is_marked_as_the_nodes_own():
@@ -95,7 +95,8 @@ def test_every_error_that_steers_a_client_is_marked_as_the_nodes_own():
         (text, name)
         for text, names in sent_errors().items()
         for name in names
-        if judge(filled(text)) in steering and name.startswith(("kv/", "replica/", "server/auth/"))
+        if judge(filled(text)) in steering
+        and name.startswith(("kv/", "protocol/", "replica/", "server/auth/"))
         if text not in sent_errors(marked=True)
     ]
     assert unmarked == []

@@ -59,7 +59,7 @@ def test_a_command_that_a_release_lacks_is_unknown_at_its_level(version, level):
     known = [
         name
         for name, one in COMMANDS.items()
-        if not one.is_internal and Users().may(None, [name, b"HELP"], level) is not None
+        if not one.is_internal and Users().may(None, [name, b"HELP"], 0, level) is not None
     ]
     assert [name for name in known if name not in listed] == []
 
@@ -69,7 +69,7 @@ def test_a_command_that_level_4_lacks_is_unknown_there():
     listed = commands_of("0.4.0")
     added = [name for name, one in COMMANDS.items() if not one.is_internal and name not in listed]
     assert b"MODULE" in added
-    assert [name for name in added if Users().may(None, [name, b"HELP"], 4) is not None] == []
+    assert [name for name in added if Users().may(None, [name, b"HELP"], 0, 4) is not None] == []
 
 
 @pytest.mark.parametrize(("version", "level"), [("0.4.0", 4), ("0.5.0", 4), ("0.5.0", 5)])

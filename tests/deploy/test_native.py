@@ -46,10 +46,10 @@ def test_every_pattern_of_hot_modules_names_some():
             assert (SOURCE / f"balsadb/{folder}/{name}.py").exists()
 
 
-@pytest.mark.parametrize("name", ["hashes", "lists"])
+@pytest.mark.parametrize("name", ["hashes.fields", "lists.elements"])
 def test_commands_keep_their_summaries_without_docstrings(name):
     module = importlib.import_module(f"balsadb.kv.commands.{name}")
-    source = (SOURCE / f"balsadb/kv/commands/{name}.py").read_text()
+    source = (SOURCE / f"balsadb/kv/commands/{name.replace('.', '/')}.py").read_text()
     stripped = {"__name__": module.__name__}
     exec(compile(hatch_build.with_summaries(source), name, "exec", optimize=2), stripped)
     assert stripped["COMMANDS"][0].handler.__doc__ is None

@@ -58,7 +58,7 @@ def test_a_configuration_is_read_or_refused_whatever_the_stack_is(stack):
     """Rule S4: a later version may have added a field, and all replicas must take it or none."""
     if stack:
         return test_a_configuration_is_read_or_refused_whatever_the_stack_is(stack - 1)
-    configuration = Configuration((1, 2), inherited=(b"the last field",))
+    configuration = Configuration((1, 2), learners=(3,), standbys=(3,))  # the last field
     payload = encode_configuration(configuration)
     assert decode_configuration(with_one_more(payload, b"\x91" * 20 + b"\x90")) == configuration
     for depth in (40, 400, 5_000):

@@ -11,6 +11,7 @@ from balsadb.protocol.reply import ErrorReply, MapReply
 from balsadb.raft.types import Configuration
 from balsadb.resp.encode import encode_reply
 from balsadb.resp.parser import CommandParser
+from balsadb.server.config import ServeConfig
 from balsadb.server.peers import joining, names
 from balsadb.server.peers.client_ports import ClientPorts
 
@@ -143,15 +144,15 @@ def test_it_asks_until_it_finds_itself_among_the_members(monkeypatch, capsys):
     server = FakeServer(add=[refusal, refusal, ErrorReply(b"ERR something else")] + [b"OK"] * 1_000)
     refusals = [ProtocolError("this node does not know the secret")] * 3
 
+    config = ServeConfig(id=4, data_dir="", listen="", peer_listen="h:8004", advertise="h:7004")
+
     async def introduce() -> None:
         assert not server.asked, "it was introduced already"
         if refusals:
             raise refusals.pop()
 
     async def ask_in(address: str) -> None:
-        task = asyncio.ensure_future(
-            joining.ask_in(replica, [address], "h:8004", "h:7004", introduce, ClientPorts())
-        )
+        task = asyncio.ensure_future(joining.ask_in(replica, [address], config, introduce, ClientPorts()))
         await asyncio.wait_for(server.asked_often.wait(), 5)
         replica.configuration = Configuration(voters=(1, 2), learners=(4,))
         await asyncio.wait_for(task, 5)

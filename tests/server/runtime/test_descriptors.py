@@ -7,6 +7,7 @@ import resource
 
 import pytest
 
+from balsadb.daemon.open_files import OPEN_MAX
 from balsadb.errors import UsageError
 from balsadb.server.runtime import descriptors
 from balsadb.server.runtime.descriptors import CLIENTS_WANTED, OTHER_FILES_MAX, clients_max, raise_limit
@@ -50,14 +51,14 @@ def test_a_process_takes_files_for_as_many_clients_as_are_wanted(limits):
 
 def test_a_system_that_refuses_the_limit_is_asked_for_a_lower_one(limits, monkeypatch):
     def set_limit(which, both):
-        if both[0] > descriptors.OPEN_MAX:
+        if both[0] > OPEN_MAX:
             raise ValueError("current limit exceeds maximum limit")
         limits[:] = both
 
     limits[:] = 256, resource.RLIM_INFINITY
     monkeypatch.setattr(resource, "setrlimit", set_limit)
     raise_limit()
-    assert limits[0] == descriptors.OPEN_MAX
+    assert limits[0] == OPEN_MAX
 
 
 def test_an_embedded_node_starts_with_the_soft_limit_of_macos(limits, tmp_path):

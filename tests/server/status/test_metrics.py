@@ -16,7 +16,7 @@ from balsadb.server.telemetry.counters import OUTCOMES
 from kit.waiting import until
 from server.lone_node import get, lone_node, redis
 
-ROLES = {"leader", "follower", "candidate", "pre-candidate", "learner"}
+ROLES = {"leader", "follower", "candidate", "pre-candidate", "learner", "standby"}
 
 
 MONITORING = (Path(__file__).parents[3] / "docs/monitoring.md").read_text()

@@ -63,6 +63,7 @@ def test_a_change_of_the_members_is_told_once_and_with_all_groups(node):
                 "voters": (1, 2, 4),
                 "outgoing_voters": (1, 2, 3),
                 "learners": (5,),
+                "standbys": None,
                 "removed": (9,),
                 "cluster_id": "0aff",
                 "index": 0,
