@@ -8,14 +8,16 @@ may_differ.toml lists the tests that are expected to fail, each with its reason.
 
 from __future__ import annotations
 
+import json
 import os
+import re
 import shutil
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
-from compatibility.releases import LAST, ROOT, sources
+from compatibility.releases import LAST, RELEASES, ROOT, sources
 
 HERE = Path(__file__).parent
 OF_THE_INTERFACE = ("client", "proxy", "redis_py", "lua", "kv/commands", "kv/documents", "kv/search")
@@ -35,12 +37,29 @@ OF_THE_MANUAL = ("readme", "tutorial", "examples", "django_page")
 WORKERS = min((os.cpu_count() or 1) + 1, 8)
 
 
+def renamed_modules() -> dict[str, str]:
+    """Return today's name of each module that has moved since the last release, as git sees it."""
+    changes = [
+        "git",
+        "diff",
+        "--name-status",
+        "--diff-filter=R",
+        "--relative=src",
+        RELEASES[LAST],
+        "src/*.py",
+    ]
+    lines = subprocess.check_output(changes, cwd=ROOT, text=True)
+    names = re.sub(r"(/__init__)?\.py\b", "", lines).replace("/", ".")
+    return dict(line.split("\t")[1:] for line in names.splitlines())
+
+
 def unpack_beside_our_sources(target: Path) -> None:
     """Make a checkout of the last release whose `src` is ours."""
     shutil.rmtree(sources(LAST, target, "."))
     (target / "src").symlink_to(ROOT / "src")
     shutil.copy(HERE / "plugin.py", target / "tests/last_release_plugin.py")
     shutil.copy(HERE / "may_differ.toml", target / "tests")
+    (target / "tests/renamed.json").write_text(json.dumps(renamed_modules()))
     for name in FAKE_NODES:
         shutil.copy(ROOT / "tests" / name, target / "tests" / name)
 
