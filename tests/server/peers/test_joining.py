@@ -144,7 +144,7 @@ def test_it_asks_until_it_finds_itself_among_the_members(monkeypatch, capsys):
     server = FakeServer(add=[refusal, refusal, ErrorReply(b"ERR something else")] + [b"OK"] * 1_000)
     refusals = [ProtocolError("this node does not know the secret")] * 3
 
-    config = ServeConfig(id=4, data_dir="", listen="", peer_listen="h:8004", advertise="h:7004")
+    config = ServeConfig(id=4, cluster={}, data_dir="", listen="", peer_listen="h:8004", advertise="h:7004")
 
     async def introduce() -> None:
         assert not server.asked, "it was introduced already"
