@@ -7,6 +7,7 @@ import pickle
 import random
 import socket
 import threading
+import time
 from decimal import Decimal
 
 import pytest
@@ -142,6 +143,24 @@ def test_random_calls_do_what_they_do_in_django_redis(backends, node, options, m
     assert deleted > 10
 
 
+def test_expiry_times_are_those_of_django_redis(backends, node):
+    for backend, database in zip(backends, (1, 2), strict=True):
+        cache = backend(f"{node}/{database}", {})
+        began = time.monotonic()
+        assert cache.add("throttle", 1, 0.99)
+        assert not cache.add("throttle", 1, 0.99) or time.monotonic() - began > 0.98
+        cache.set("set", 1, 1000.9)
+        cache.add("add", 1, 1000.9)
+        cache.set_many({"many": 1}, 1000.9)
+        cache.set("touch", 1)
+        cache.touch("touch", 1000.9)
+        for key, timeout in ("moved", 5000), ("kept", None):
+            cache.set(key, 1, timeout)
+            cache.incr_version(key)
+        assert (round(cache.ttl("moved", 2), -2), cache.ttl("kept", 2)) == (5000, None)
+        assert [round(cache.ttl(key), -2) for key in ("set", "add", "many", "touch")] == [1000] * 4
+
+
 def test_keys_deleted_by_pattern_leave_the_local_cache_at_once(make_cache, url, monkeypatch):
     monkeypatch.setattr("balsadb.django.local.AGE_MAX", 600)
     cache = make_cache(url, LOCAL_CACHE="1mb")
@@ -261,6 +280,7 @@ def test_the_usual_options_of_django_redis_are_taken(make_cache):
         ("", {"CLIENT_CLASS": "django_redis.client.ShardClient"}, "CLIENT_CLASS"),
         ("", {"SENTINELS": [("db1", 26379)]}, "SENTINELS"),
         ("", {"CONNECTION_POOL_KWARGS": {"max_conections": 3}}, "max_conections"),
+        ("", {"DB": 5}, "DB"),
         ("?socket_timout=3", {}, "socket_timout"),
     ],
 )

@@ -11,6 +11,7 @@ from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
+from django.core.cache.backends.base import DEFAULT_TIMEOUT
 from django.core.cache.backends.redis import RedisCache
 from django.core.signals import setting_changed
 from redis.lock import Lock
@@ -68,13 +69,22 @@ class Cache(RedisCache):
 
     @ignorable
     def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
-        """Move a value to another version. Its steps ignore no error, which would pass for a missing key."""
+        """Move a value and its expiry to another version.
+
+        Its steps ignore no error, which would pass for a missing key.
+        """
         old: int = self.version if version is None else version
         if (value := super().get(key, self._missing_key, old)) is self._missing_key:
             raise ValueError(f"Key '{key}' not found")
-        super().set(key, value, version=old + delta)
+        super().set(key, value, self.ttl(key, old), old + delta)
         super().delete(key, old)
         return old + delta
+
+    def get_backend_timeout(self, timeout: Any = DEFAULT_TIMEOUT) -> Any:
+        """Return a timeout in seconds. It keeps a fraction, since rounding down could make it 0."""
+        seconds = self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
+        has_fraction = isinstance(seconds, float) and seconds > 0 and not seconds.is_integer()
+        return seconds if has_fraction else super().get_backend_timeout(timeout)
 
     def ttl(self, key: Any, version: int | None = None) -> int | None:
         """Return the seconds until a key expires: 0 if it does not exist, and None if it never does."""

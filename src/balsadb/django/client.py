@@ -7,6 +7,7 @@ import weakref
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import batched
+from math import ceil
 from typing import Any, Final
 
 from django.core.cache.backends.redis import RedisCacheClient
@@ -113,19 +114,31 @@ class CacheClient(RedisCacheClient):
         finally:
             drop_everywhere(None if keys is None else list(map(self._encode, keys)))
 
-    def add(self, key: str, value: Any, timeout: int | None) -> Any:
+    def _set_precisely(self, key: str, value: Any, seconds: float, *, nx: bool = False) -> bool:
+        """Set a key whose timeout has a fraction, which Django's own client does not take."""
+        data = self._serializer.dumps(value)
+        return bool(self.get_client(key).set(key, data, px=ceil(seconds * 1000), nx=nx))
+
+    def add(self, key: str, value: Any, timeout: float | None) -> Any:
         """Set a key unless it exists."""
         with self._changing([key]):
+            if isinstance(timeout, float):
+                return self._set_precisely(key, value, timeout, nx=True)
             return super().add(key, value, timeout)
 
-    def set(self, key: str, value: Any, timeout: int | None) -> None:
+    def set(self, key: str, value: Any, timeout: float | None) -> None:
         """Set a key."""
         with self._changing([key]):
-            super().set(key, value, timeout)
+            if isinstance(timeout, float):
+                self._set_precisely(key, value, timeout)
+            else:
+                super().set(key, value, timeout)
 
-    def touch(self, key: str, timeout: int | None) -> Any:
+    def touch(self, key: str, timeout: float | None) -> Any:
         """Change when a key expires."""
         with self._changing([key]):
+            if isinstance(timeout, float):
+                return bool(self.get_client(key).pexpire(key, ceil(timeout * 1000)))
             return super().touch(key, timeout)
 
     def incr(self, key: str, delta: int) -> Any:
@@ -138,10 +151,16 @@ class CacheClient(RedisCacheClient):
         with self._changing([key]):
             return super().delete(key)
 
-    def set_many(self, data: Mapping[str, Any], timeout: int | None) -> None:
+    def set_many(self, data: Mapping[str, Any], timeout: float | None) -> None:
         """Set several keys."""
         with self._changing(data):
-            super().set_many(data, timeout)
+            if isinstance(timeout, float):
+                pipeline = self.get_client().pipeline()
+                for key, value in data.items():
+                    pipeline.set(key, self._serializer.dumps(value), px=ceil(timeout * 1000))
+                pipeline.execute()
+            else:
+                super().set_many(data, timeout)
 
     def delete_many(self, keys: Collection[str]) -> None:
         """Delete several keys."""

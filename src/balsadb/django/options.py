@@ -57,6 +57,10 @@ def read_options(url: str, given: Mapping[str, Any]) -> tuple[str, dict[str, Any
         if name in _USUAL:
             if value != _USUAL[name]:
                 raise UsageError(f"balsadb.django.Cache has no option {name}={value!r}")
+        elif name == "DB":  # django-redis ignores it, so obeying it would move a site's cache
+            raise UsageError(
+                "balsadb.django.Cache has no option DB; end LOCATION with the database, as in /1"
+            )
         elif name == "CONNECTION_POOL_KWARGS":
             continue
         elif name == "CONNECTION_POOL_CLASS":
