@@ -6,7 +6,9 @@ import json
 import urllib.request
 
 import pytest
+import redis
 
+from balsadb import BlockingClerk
 from balsadb.client.tools.ask import ask, pairs
 from balsadb.errors import CommandError, UsageError
 from balsadb.server.config.making import make_config
@@ -14,6 +16,7 @@ from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
 from e2e.test_recover import balsadb
 from kit.waiting import wait_until
+from local_proxy import local_proxy
 
 ABOUT_NODES = (
     "CLERK HELLO",
@@ -97,3 +100,30 @@ def test_tools_show_a_standby_and_no_answer_sends_a_client_there(tmp_path):
 def test_settings_that_do_not_fit_a_standby_are_refused(more, refusal):
     with pytest.raises(UsageError, match=refusal):
         make_config({"standby": True, "data_dir": "data", "listen": "127.0.0.1:7001", **more})
+
+
+@pytest.mark.slow
+@pytest.mark.extra
+def test_running_programs_switch_to_a_standby_that_took_over_while_the_old_nodes_run(tmp_path):
+    with LocalCluster(3, directory=tmp_path, node_settings={4: {"standby": True}}) as cluster:
+        standby = cluster.join(4)
+        cluster.wait_ready()
+        with (
+            BlockingClerk(cluster.servers, timeout=30) as clerk,
+            local_proxy(cluster.servers) as proxy,
+            redis.Redis(port=proxy.port, socket_timeout=30) as proxied,
+        ):
+            assert (clerk.increment("key"), proxied.incr("key")) == (1, 2)
+            assert say(standby, "GET key") == b"2"
+            cluster.stop(4)
+            word = json.loads(balsadb("recover", standby.data_dir, "--json").stdout)["confirm"]
+            assert "That entry is from 20" in balsadb("recover", standby.data_dir).stdout
+            assert balsadb("recover", standby.data_dir, "--confirm", word).returncode == 0
+            cluster.start(4)
+            logs = [cluster.nodes[node].log_path for node in (1, 2, 3)]
+            wait_until(lambda: all("event=removed" in log.read_text() for log in logs), 30, "they stop")
+
+            assert clerk.get("key") == b"2"
+            assert proxied.get("key") == b"2"
+            advice = balsadb("doctor", "--servers", ",".join(cluster.servers)).stdout
+            assert "Stop the nodes that were removed" in advice

@@ -254,3 +254,9 @@ def test_a_pre_candidate_that_steps_back_for_a_better_one_says_so(node):
     become_follower(node.core, node.core.term, NO_NODE)
     node.leadership.look()
     assert node.roles[-1][2] == "another node has the better claim to lead"
+
+
+def test_a_leader_that_is_lost_and_found_again_is_no_recent_change(node):
+    for leader, term in (2, 4), (NO_NODE, 4), (2, 4), (NO_NODE, 4), (2, 4), (3, 5):
+        node.follow(leader, term)
+    assert (node.leadership.recent(0), node.leadership.recent(2_000)) == (2, 0)

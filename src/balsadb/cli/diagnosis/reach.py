@@ -83,10 +83,13 @@ def _ways_on(shard: str) -> str:
 def mixed(answers: Sequence[Answer]) -> Finding:
     """Report that the given servers are not of one cluster."""
     parts = [f"{a.address} to {str(a.facts.get('cluster_id', ''))[:8]}" for a in answers if a.facts]
+    has_removed = any("was removed" in str(a.facts.get("unready")) for a in answers if a.facts)
     return Finding(
         Severity.BROKEN,
         f"the servers belong to different clusters: {', '.join(parts)}",
-        "Ask the servers of one cluster only; if they should be one, a node runs on a wrong directory.",
+        "Stop the nodes that were removed, as by a recovery or a standby's takeover."
+        if has_removed
+        else "Ask the servers of one cluster only; if they should be one, a node runs on a wrong directory.",
     )
 
 

@@ -14,6 +14,7 @@ import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
+from balsadb.cli.backup.text import show_time
 from balsadb.cli.diagnosis.findings import MANUAL
 from balsadb.cli.output import print_json, say_columns
 from balsadb.cli.recover.splits import Splits, find_splits, without_children
@@ -399,6 +400,8 @@ def _findings(judgement: Judgement) -> Iterable[str]:
         f"The longest safe log is that of node {chosen.node} at {chosen.place}. It ends with entry "
         f"{chosen.last_index} of term {chosen.last_term}."
     )
+    if chosen.last_time_ms:
+        yield f"That entry is from {show_time(chosen.last_time_ms)} UTC."
     if _recovered(judgement):
         return
     if judgement.lossless:

@@ -71,8 +71,9 @@ class Leadership:
         """Called when this node learns of a leader other than the previous one."""
 
     def recent(self, since_ms: Millis) -> int:
-        """Return how many of the recorded `changes` since `since_ms` brought a new leader."""
-        return sum(change.leader != NO_NODE and change.time_ms >= since_ms for change in self.changes)
+        """Return how many leaders were elected since `since_ms`. One that is found again does not count."""
+        led = [change for change in self.changes if change.leader != NO_NODE]
+        return len({one.term for one in led} - {one.term for one in led if one.time_ms < since_ms})
 
     def look(self) -> None:
         """Record what has changed since the last call."""

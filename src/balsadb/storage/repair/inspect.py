@@ -140,6 +140,8 @@ class Start(msgspec.Struct):
     """The current configuration; None if it is the initial one."""
     stateless: bool
     """True if the state is missing or ends before the log begins, so that the node needs a snapshot."""
+    last_time_ms: int = 0
+    """The log time of the last entry."""
 
 
 class Report(msgspec.Struct):
@@ -423,6 +425,7 @@ class _Inspection:
             newest = decode_configuration(payload_of(begun.memberships[-1]))
         self.report.start = Start(
             last_index=begun.last_index,
+            last_time_ms=max(begun.last_time_ms, 0 if metadata is None else metadata.log_time_ms),
             last_term=begun.terms[-1][1] if begun.terms else 0,
             commit=max(begun.hard_state.commit, index),
             configuration=newest,

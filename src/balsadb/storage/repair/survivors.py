@@ -40,6 +40,8 @@ class Survivor(msgspec.Struct, frozen=True):
     vote: NodeId = NO_NODE
     last_index: Index = 0
     last_term: Term = 0
+    last_time_ms: int = 0
+    """The log time of the last entry; 0 if it is unknown."""
     commit: Index = 0
     """The highest index known to be committed."""
     applied: Index = 0
@@ -215,6 +217,7 @@ def survivor(report: Report) -> Survivor:
         vote=hard_state.vote if hard_state else NO_NODE,
         last_index=start.last_index,
         last_term=start.last_term,
+        last_time_ms=start.last_time_ms,
         commit=start.commit,
         applied=held.index if held is not None else 0,
         configuration=configuration,

@@ -53,6 +53,7 @@ class Cursor:
         self.leader: Address | None = None
         """The leader that `take_leader` has last taken."""
         self.failures = Failures()
+        self._removed_leader: Address | None = None  # the named leader, if it has said that it was removed
         self._candidate = self.servers[0]
         self._guides_asked = 0
         self._guide: Address | None = None  # the guide that is due
@@ -148,6 +149,8 @@ class Cursor:
         """Tell whether the leader is one of the servers, and is not silent."""
         if self._has_failed_round() and leader in self.failures.reasons:
             return False  # a node that keeps naming a dead leader would keep the later servers from a turn
+        if leader == self._removed_leader:
+            return False  # the nodes from before a recovery keep naming it too
         return leader in self.servers and not self.is_suspect(leader)
 
     def knows(self, address: Address) -> bool:
@@ -210,9 +213,16 @@ class Cursor:
         if failure in (Failure.TEMPORARY, Failure.LASTING):
             self.shard.sightings.note_gone(address, self._context.now)
 
+    def removed(self, address: Address) -> None:
+        """Record that a server has refused a command because it is no member any more."""
+        self.shard.sightings.note_removed(address)
+        if address in self.shard.members[:1]:
+            self._removed_leader = address
+
     def succeeded(self, address: Address) -> None:
         """Reset the backoff, because a command got a final reply from a server."""
         self._attempts = 0
+        self._removed_leader = None
         if self._unanswered.waits:
             self._unanswered.forget(address)
         if self._silences:

@@ -296,7 +296,7 @@ class ShardClient:
         if redirect is not None:
             self.cursor.cluster.learn_shard(redirect)
         elif cause is Cause.REMOVED:
-            self.cursor.shard.sightings.note_removed(connection.address)
+            self.cursor.removed(connection.address)
         elif cause is Cause.CUT_OFF and connection.dialect.heartbeat:
             # The server may not receive anything, so its idle connections would only be silent.
             self.cursor.cluster.fell_silent(connection.address, self._context.now)
