@@ -2,7 +2,8 @@
 
     python benchmarks/standby.py --rounds 5 --seconds 10
 
-The rounds take turns on one cluster, under as many writes as it takes. Needs root and iproute2.
+The rounds take turns on one cluster, under as many writes as it takes. A real standby has a machine of its
+own, so this one has its data in memory and a low priority. Needs root and iproute2.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 import argparse
 import itertools
 import os
+import shutil
 import statistics
 import tempfile
 from collections.abc import Iterator
@@ -68,14 +70,16 @@ def two_sites() -> Iterator[None]:
 class Sites(RestartedCluster):
     """A cluster whose further nodes are standbys at the other site."""
 
+    far_directory = ""
+
     def _describe(self, node_id: int, host: str, client: int, peer: int, http: int) -> LocalNode:
         return super()._describe(node_id, NEAR if node_id <= VOTERS else FAR, client, peer, http)
 
     def _start(self, node: LocalNode) -> None:
         command = self._command
         if node.id > VOTERS:
-            self.node_settings[node.id] = {"standby": True}
-            self._command = ["ip", "netns", "exec", NAMESPACE, *command]
+            self.node_settings[node.id] = {"standby": True, "data-dir": f"{self.far_directory}/{node.id}"}
+            self._command = ["ip", "netns", "exec", NAMESPACE, "nice", "-n", "10", *command]
         try:
             super()._start(node)
         finally:
@@ -97,6 +101,7 @@ class Sites(RestartedCluster):
         yield
         self.kill(node)
         self.forget(node)
+        shutil.rmtree(f"{self.far_directory}/{node}")
         wait_until(lambda: self._removes(node), WAIT_SECONDS, "the standby is removed")
 
     def _removes(self, node: int) -> bool:
@@ -132,8 +137,10 @@ def main() -> None:
     with (
         two_sites(),
         tempfile.TemporaryDirectory(prefix="balsadb-bench-") as directory,
+        tempfile.TemporaryDirectory(prefix="balsadb-bench-", dir="/dev/shm") as far_directory,
         Sites(VOTERS, directory=directory, host=NEAR, settings={"insecure": True}) as cluster,
     ):
+        cluster.far_directory = far_directory
         measure(cluster.nodes[cluster.wait_leader()], options.seconds, options.value_bytes)
         for node, state in enumerate(STATES * options.rounds, VOTERS + 1):
             with cluster.having(state, node):

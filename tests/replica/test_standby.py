@@ -125,6 +125,15 @@ def test_the_lag_is_unknown_until_a_report_and_grows_while_none_comes():
     assert lags(rig) == {4: 2_300}
 
 
+def test_a_wall_clock_that_is_set_back_does_not_shorten_the_lag():
+    rig = leader_with_standby()
+    rig.replica.step(ApplyReport(4, 1, rig.node.term, boot=1, sequence=1, complete_ms=rig.node.time_ms))
+    rig.tick(100)
+    rig.wall_ms -= 500
+    rig.tick(10)
+    assert 1_098 <= lags(rig)[4] <= 1_100
+
+
 def test_a_standby_vouches_only_for_entries_that_are_on_its_disk():
     rig = Rig(4, (1, 2, 3))
     rig.follow()

@@ -172,12 +172,15 @@ class Node:
     def settle_time(self) -> None:
         """On a leader, step log time to the voters' median wall clock, unless that precedes the last entry.
 
-        The step would change every TTL, so the driver calls this only while nothing has an expiry time.
+        The step would change every TTL, so the driver calls this only while nothing has an expiry time. A step
+        back would shorten the lag of a standby (rule M7).
         """
         core = self.core
         state = self.core.state
-        if isinstance(state, Leader) and core.steady_ms + state.clock.true_offset >= core.log.last_time_ms:
-            state.clock.offset = state.clock.true_offset
+        if isinstance(state, Leader):
+            least_ms = self.stamp_ms if core.configuration.standbys else core.log.last_time_ms
+            if core.steady_ms + state.clock.true_offset >= least_ms:
+                state.clock.offset = state.clock.true_offset
 
     @property
     def configuration(self) -> Configuration:
