@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import socket
 
 import pytest
@@ -77,6 +78,21 @@ def test_a_member_is_added_replaced_and_removed(opened):
         page.get_by_label("Node that leaves").select_option("1")
         submit(page, "Remove a node")
         expect(page.locator("#cluster form ~ [role=alert]")).to_contain_text("ERR", timeout=SOON_MS)
+
+
+def test_a_standby_is_shown_with_its_lag(opened):
+    with LocalCluster(nodes=1, node_settings={2: {"standby": True}}) as cluster:
+        cluster.join(2)
+        cluster.wait_ready()
+        page = opened(cluster.nodes[1])
+        card = page.locator("#node-2")
+        expect(card).to_have_attribute("data-role", "standby", timeout=SOON_MS)
+        expect(card).to_contain_text(re.compile(r"\d\.\d s behind"), timeout=SOON_MS)
+        expect(page.locator("#headline")).to_have_attribute("data-level", "good", timeout=SOON_MS)
+        cluster.kill(2)
+        cluster.restart(1)
+        expect(card).to_contain_text("An unknown time behind", timeout=60_000)
+        expect(page.locator("#headline")).to_contain_text("The standby, node 2, may lack", timeout=SOON_MS)
 
 
 @pytest.mark.parametrize(

@@ -41,7 +41,10 @@ def read_location(location: Sequence[str]) -> str:
     # django-environ makes a URL for each host, and only the first keeps the login.
     parts = [part if part.username or part.password else replace(part, **login) for part in parts]
     if len({replace(part, hosts=None, default_port=0) for part in parts}) > 1 or len(set(queries)) > 1:
-        raise UsageError("LOCATION: its URLs are nodes of one cluster, so only their addresses may differ")
+        raise UsageError(
+            "LOCATION: its URLs are nodes of one cluster, so only their addresses may differ. "
+            "In a password, write a comma as %2C"
+        )
     addresses = [one for part in parts for one in with_ports(part.hosts or "", part.default_port, "LOCATION")]
     hosts = ",".join(format_address(*address) for address in addresses)
     return _HOSTS.sub(lambda found: found[1] + hosts, starts[0]) + urls[0].removeprefix(starts[0])

@@ -172,8 +172,8 @@ class Node:
     def settle_time(self) -> None:
         """On a leader, step log time to the voters' median wall clock, unless that precedes the last entry.
 
-        The step would change every TTL, so the driver calls this only while nothing has an expiry time. A step
-        back would shorten the lag of a standby (rule M7).
+        The step would change every TTL, so the driver calls this only while nothing has an expiry time.
+        A step back would shorten the lag of a standby (rule M7).
         """
         core = self.core
         state = self.core.state

@@ -206,6 +206,7 @@ def test_a_directory_says_how_far_its_node_was(node):
         vote=2,
         last_index=6,
         last_term=3,
+        last_time_ms=1006,
         commit=4,
         configuration=CLUSTER,
     )

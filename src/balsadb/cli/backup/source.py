@@ -119,7 +119,9 @@ def find_http_ports(contact: Contact, seconds: float) -> list[Address]:
     except AuthenticationError:
         raise
     except CommandError as error:
-        raise CommandError(f"{error}; {_NAME_THEM}") from None
+        raise CommandError(
+            f"{error}; to do without that command, name an HTTP port: --from HOST:9001"
+        ) from None
     _check_one_cluster(answers, contact, seconds)
     found = http_ports(
         Server(one.address, one.facts["role"], one.facts.get("http_address") or "")
