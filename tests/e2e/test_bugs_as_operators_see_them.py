@@ -63,7 +63,7 @@ def test_a_failed_command_is_shown_without_values_and_its_traceback_not_over_htt
         with pytest.raises(redis.ResponseError, match="was undone") as raised:
             at(cluster, 1).append("raises:1", SECRET)
         index = int(re.search(r"log entry (\d+)", str(raised.value))[1])
-        says(cluster, rf"warning: .*APPEND in log entry {index} raised KeyError.*strings.py.*in _bug\n")
+        says(cluster, rf"warning: .*APPEND in log entry {index} raised KeyError.*values.py.*in _bug\n")
         says(cluster, f"note: commands of log entry {index} were skipped")
         status, metrics = page(cluster, 1, "/status"), page(cluster, 1, "/metrics")
         facts = json.loads(status)
@@ -72,7 +72,7 @@ def test_a_failed_command_is_shown_without_values_and_its_traceback_not_over_htt
         assert f'balsadb_failure_index{{command="APPEND",error="KeyError"}} {index}.0\n' in metrics
         assert "balsadb_failed_commands_total 1.0\n" in metrics
         assert "balsadb_skipped_entries_total 1.0\n" in metrics
-        assert not [word for word in ("strings.py", "raises:1", SECRET.decode()) if word in status + metrics]
+        assert not [word for word in ("values.py", "raises:1", SECRET.decode()) if word in status + metrics]
 
 
 def test_two_nodes_that_differ_are_shown_and_the_trusted_one_wins(command, says):

@@ -121,7 +121,7 @@ def test_an_exception_on_all_nodes_is_an_error_reply(cluster):
     for node in cluster.nodes:
         line = logged(cluster, node, "command-failed")
         assert re.search(
-            rf"index={index} position=\d+ command=APPEND error=KeyError .*strings.py.*_bug", line
+            rf"index={index} position=\d+ command=APPEND error=KeyError .*values.py.*_bug", line
         )
     with pytest.raises(redis.ResponseError, match="was undone"):
         client.pipeline().incr("before").append("raises:123", SECRET).execute()
@@ -219,7 +219,7 @@ def test_a_node_that_hangs_logs_its_stack_and_ends(command, bug, status):
     with LocalCluster(1, command=command, settings={"watchdog-ms": 2_000}) as cluster:
         hang(cluster, bug)
         assert cluster.nodes[1].process.wait(100) == status
-        assert re.search(r"strings.py\W+line \d+,? in _bug", log_of(cluster, 1))
+        assert re.search(r"values.py\W+line \d+,? in _bug", log_of(cluster, 1))
 
 
 @pytest.mark.parametrize("bug", ["sleeps", pytest.param("spins", marks=pytest.mark.long)])
