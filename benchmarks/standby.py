@@ -31,7 +31,8 @@ VOTERS = 3
 CLIENTS = 50
 FAST, SLOW = "rate 10gbit burst 1mb", "rate 2mbit burst 16kb"
 """Each link queues up to 100 ms of traffic."""
-STATES = "no standby", "frozen", "behind 2 Mbit/s"
+STATES = "no standby", "joined and removed", "frozen", "behind 2 Mbit/s"
+"""The second tells the cost of a state from what remains of the snapshot that a standby has just got."""
 NAMESPACE = f"balsadb-{os.getpid()}-standby"
 
 
@@ -94,11 +95,18 @@ class Sites(RestartedCluster):
         _run(f"tc qdisc replace dev link0 root tbf {FAST} latency 100ms")
         self.join(node)
         self.wait_ready(WAIT_SECONDS)
+        if state == "joined and removed":
+            self._remove(node)
+            yield
+            return
         if state == "frozen":
             self.pause(node)
         else:
             _run(f"tc qdisc replace dev link0 root tbf {SLOW} latency 100ms")
         yield
+        self._remove(node)
+
+    def _remove(self, node: int) -> None:
         self.kill(node)
         self.forget(node)
         shutil.rmtree(f"{self.far_directory}/{node}")

@@ -120,9 +120,7 @@ def test_an_exception_on_all_nodes_is_an_error_reply(cluster):
     index = re.search(r"the command failed and was undone \(log entry (\d+)\)", str(error))[1]
     for node in cluster.nodes:
         line = logged(cluster, node, "command-failed")
-        assert re.search(
-            rf"index={index} position=\d+ command=APPEND error=KeyError .*values.py.*_bug", line
-        )
+        assert re.search(rf"index={index} position=\d+ command=APPEND error=KeyError .*values.py.*_bug", line)
     with pytest.raises(redis.ResponseError, match="was undone"):
         client.pipeline().incr("before").append("raises:123", SECRET).execute()
     assert 'command="APPEND in EXEC"' in logged(cluster, 2, "command-failed")
