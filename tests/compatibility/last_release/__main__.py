@@ -28,6 +28,7 @@ INTERNAL = (
     "client/test_ending.py",
     "kv/commands/test_newer_commands.py",
     "proxy/comparison/test_faults.py",
+    "redis_py/test_direct_path.py",
     *(f"proxy/test_{name}.py" for name in OF_THE_PROXYS_PARTS.split()),
 )
 """These import, drive or patch classes that no program can use."""
