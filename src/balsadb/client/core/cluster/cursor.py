@@ -222,7 +222,6 @@ class Cursor:
     def succeeded(self, address: Address) -> None:
         """Reset the backoff, because a command got a final reply from a server."""
         self._attempts = 0
-        self._removed_leader = None
         if self._unanswered.waits:
             self._unanswered.forget(address)
         if self._silences:
@@ -233,6 +232,7 @@ class Cursor:
         if self.failures.answering:
             self.failures = Failures()
             self.shard.is_failing = False
+            self._removed_leader = None
 
     def failed(self, address: Address, again: bool) -> None:
         """Move on to the next server, or retry this one if `again`. Back off once all have failed in turn."""
