@@ -44,6 +44,11 @@ def test_a_standby_blocks_no_other_change_and_can_be_promoted_or_removed():
     assert [change_fault(WITH_STANDBY, step) for step in steps] == [None] * 4
 
 
+def test_a_voter_does_not_replace_a_standby():
+    with pytest.raises(Denial, match="node 4 is a standby"):
+        planned(WITH_STANDBY, [Member(5, "h:5")], [4])
+
+
 def test_a_voter_does_not_become_a_standby():
     with pytest.raises(Denial, match="node 3 votes"):
         with_standbys(THREE, [THREE.members[2]])

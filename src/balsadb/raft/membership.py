@@ -111,6 +111,9 @@ def with_standbys(old: Configuration, add: Sequence[Member]) -> Configuration:
 
 
 def _check_names(old: Configuration, add: Sequence[Member], remove: Collection[NodeId]) -> None:
+    if add and (replaced := set(old.standbys).intersection(remove)):
+        reason = f"{_shown(replaced)} is a standby; remove it, and start the new node with --standby"
+        raise Denial(ChangeStatus.REFUSED, reason)
     addresses = {member.peer_address: member.id for member in old.members}
     for member in add:
         there = old.member(member.id)

@@ -39,7 +39,8 @@ function show() {
   const {members, leader, id, removed} = latest, servers = members.map((member) => member.client_address).filter(Boolean).join(",");
   const silent = members.filter((member) => reach(latest, member).state === "silent");
   // The example commands name an unreachable node, if there is one.
-  const lost = silent[0] ?? members.at(-1);
+  const replaceable = members.filter((member) => member.role !== "standby");
+  const lost = replaceable.find((member) => silent.includes(member)) ?? replaceable.at(-1);
   const facts = JSON.stringify([members.map((member) => [member.id, member.role, member.newcomer_of, member.client_address, member.peer_address]), leader, silent.map((member) => member.id)]);
   if (facts === before) return;
   before = facts;
