@@ -146,3 +146,8 @@ class Front[Text: (bytes, str)]:
         """Convert a reply into the operation's result."""
         value = operation.read(reply)
         return cast(T, to_text(value)) if self._decodes else value
+
+
+def count_replacements(clerk: Front[Any]) -> int:
+    """Return how often a Clerk has left the cluster or a shard for another, such as a restored one."""
+    return clerk._cluster.replacements

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
 from balsadb.client.blocking import BlockingClerk
+from balsadb.client.front import count_replacements
 from balsadb.client.tools.ask import parse_info
 from balsadb.client.tools.contact import Contact, MissingFlags, make_clerk
 from balsadb.errors import AuthenticationError, BalsaError, ClientError, CommandError, UsageError
@@ -22,6 +23,7 @@ BATCH_BYTES: Final = 4 * 1024 * 1024
 """Maximum size of a pipeline, unless it has a single command. A larger value is written in slices."""
 BATCH_COMMANDS: Final = 1_024
 KEY_TOO_LONG: Final = f"a key may have {KEY_BYTES_MAX >> 10} KiB here"
+REPLACED: Final = "The cluster was restored or recovered meanwhile"
 
 _PROBE_SECONDS: Final = 10.0
 _HELLO_SECONDS: Final = 2.0
@@ -108,6 +110,17 @@ class Target:
             if database not in self._clerks:
                 self._clerks[database] = make_clerk(BlockingClerk, self._contact, self._seconds, database)
             return self._clerks[database]
+
+    @property
+    def replacements(self) -> int:
+        """Grows when a Clerk moves to a restored or recovered cluster, which may lack earlier writes."""
+        return sum(map(count_replacements, list(self._clerks.values())))
+
+    def ask_for_replacements(self) -> int:
+        """Return `replacements`, once every Clerk has reached all shards of its database."""
+        for database in list(self._clerks):
+            self.run(database, [["DBSIZE"]])
+        return self.replacements
 
     def run(self, database: int, commands: Iterable[Command]) -> list[Any]:
         """Run commands in pipelines and return the replies; error replies are returned as CommandError.

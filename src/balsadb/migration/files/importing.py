@@ -11,7 +11,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from balsadb.client.tools.contact import Contact
-from balsadb.errors import CommandError, UsageError
+from balsadb.errors import ClientError, CommandError, UsageError
 from balsadb.kv.rdb.content import Fields
 from balsadb.kv.rdb.loading import EXPIRING_HASHES, load_whole
 from balsadb.kv.rdb.reader import BadPayloadError
@@ -25,7 +25,7 @@ from balsadb.migration.files.replay import Replay
 from balsadb.migration.files.scratch import open_scratch
 from balsadb.migration.progress import show_progress
 from balsadb.migration.selection import EVERYTHING, Selection
-from balsadb.migration.target import BATCH_BYTES, BATCH_COMMANDS, Stored, Target
+from balsadb.migration.target import BATCH_BYTES, BATCH_COMMANDS, REPLACED, Stored, Target
 from balsadb.util.printable import say
 
 if TYPE_CHECKING:
@@ -76,8 +76,9 @@ class _Import:
         """Return the message for an aborted import."""
         if self._total is None:
             return "Nothing was imported. Remove the cause, then run the same command again."
+        known = 0 if self._target.replacements else self._copied
         return (
-            f"The import is incomplete: {self._copied:,} of {self._total:,} keys are known to be here, and "
+            f"The import is incomplete: {known:,} of {self._total:,} keys are known to be here, and "
             "functions come last. Run the same command with --continue."
         )
 
@@ -93,6 +94,8 @@ class _Import:
             self._total = total = sum(counts.values())
             self._copy(data.keys, partial(progress.advance, progress.add_task("copied", total=total)))
             self._load_functions(data.libraries)
+            if self._target.ask_for_replacements():
+                raise ClientError(f"{REPLACED}, and may lack what was written before")
         for note in self._notes:
             say(note)
         self._selection.report(data.counts)

@@ -56,7 +56,7 @@ class Importer:
     def __init__(self, source: Source, target: Target, selection: Selection) -> None:
         self.source = source
         self.failures = Failures()
-        self._target = target
+        self.target = target
         self._selection = selection
         self._followers: list[Follower] = []
         self._copiers: dict[int, Copier] = {}
@@ -76,12 +76,12 @@ class Importer:
         """Check the source, the login and the target databases before anything is written."""
         self.source.verify()
         self.source.check_unsplit()
-        self._target.check_login()
+        self.target.check_login()
         for number in self.databases():
             self._copier(number)
             if not resume:
                 advice = "--continue makes it the same as that of the source, and removes what is not there"
-                self._target.check_empty(self._selection.target(number), advice)
+                self.target.check_empty(self._selection.target(number), advice)
         if problem := self._find_foreign_database():
             raise UsageError(problem)
         for server in self.source.servers:
@@ -143,7 +143,7 @@ class Importer:
     def find_miscount(self) -> str:
         """Return what the numbers of keys say against the two sides being equal, or ""."""
         missing = sum(
-            max(0, counts.persistent - self._target.clerk(self._selection.target(number)).execute("DBSIZE"))
+            max(0, counts.persistent - self.target.clerk(self._selection.target(number)).execute("DBSIZE"))
             for number, counts in self.databases().items()
         )
         if missing:
@@ -156,14 +156,14 @@ class Importer:
         self._pool.stop()
         self._stop_following()
         self.source.close()
-        self._target.close()
+        self.target.close()
         self._pool.join(JOIN_SECONDS)
 
     # ---------------------------------------------------------------------- helpers
 
     def _find_foreign_database(self) -> str:
         """Name a selected database that has keys in the target, but has had none in the source."""
-        here = self._target.databases_with_keys()
+        here = self.target.databases_with_keys()
         if (only := self._selection.only) is not None:
             here &= {self._selection.target(only)}
         for number in sorted(here - set(map(self._selection.target, self._copiers))):
@@ -204,12 +204,12 @@ class Importer:
         return differed
 
     def _scan_here(self, database: int) -> Iterator[list[bytes]]:
-        return _grouped(self._target.clerk(self._selection.target(database)).scan(count=SCANNED))
+        return _grouped(self.target.clerk(self._selection.target(database)).scan(count=SCANNED))
 
     def _copier(self, database: int) -> Copier:
         if database not in self._copiers:
             into = self._selection.target(database)
-            self._copiers[database] = Copier(self.source, database, self._target, into)
+            self._copiers[database] = Copier(self.source, database, self.target, into)
         return self._copiers[database]
 
     def _sync_all(self, keys: KeySet) -> int:

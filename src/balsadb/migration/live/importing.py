@@ -17,7 +17,7 @@ from balsadb.migration.live.source import Source
 from balsadb.migration.live.verdict import find_problem
 from balsadb.migration.progress import show_progress
 from balsadb.migration.selection import Selection
-from balsadb.migration.target import Target
+from balsadb.migration.target import REPLACED, Target
 from balsadb.util.printable import say
 
 if TYPE_CHECKING:
@@ -59,15 +59,16 @@ def _follow(importer: Importer, progress: Progress) -> None:
         stopping = True
         signal.signal(signal.SIGINT, signal.default_int_handler)  # a second Ctrl-C interrupts at once
 
-    _get_in_step(importer, progress)
+    replacements = _get_in_step(importer, progress)
     before = signal.signal(signal.SIGINT, stop)
     try:
         _announce(_IN_STEP)
         while not stopping:
             importer.source.verify()
-            if importer.take_gap():
-                _announce("The source has not reported all its changes, so all keys are compared again.")
-                _get_in_step(importer, progress)
+            if (has_gap := importer.take_gap()) or importer.target.replacements > replacements:
+                reason = "The source has not reported all its changes" if has_gap else REPLACED
+                _announce(f"{reason}, so all keys are compared again.")
+                replacements = _get_in_step(importer, progress)
                 if not stopping:
                     _announce(_IN_STEP)
             importer.catch_up()
@@ -77,10 +78,13 @@ def _follow(importer: Importer, progress: Progress) -> None:
     _announce("\nComparing all keys.")
 
 
-def _get_in_step(importer: Importer, progress: Progress) -> None:
+def _get_in_step(importer: Importer, progress: Progress) -> int:
+    """Compare all keys; return the target's `replacements` from before that."""
+    replacements = importer.target.ask_for_replacements()
     importer.take_gap()
     importer.compare(progress)
     importer.catch_up()
+    return replacements
 
 
 def _announce(text: str) -> None:

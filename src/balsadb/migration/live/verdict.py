@@ -3,7 +3,7 @@
 They are equal if a comparison of all keys, in both directions, finds no difference while the source stands
 still. The source's count of changes shows that it does (`standstill`). Where the count can't tell, a second
 comparison must find no difference either: each key then had the same value before and after the moment
-between the two.
+between the two. A comparison counts only if the target was one cluster throughout.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from balsadb.migration.live.importer import Importer
 from balsadb.migration.live.standstill import Motion
+from balsadb.migration.target import REPLACED
 from balsadb.util.printable import say
 
 if TYPE_CHECKING:
@@ -21,8 +22,10 @@ if TYPE_CHECKING:
 ATTEMPTS_MAX: Final = 4
 STILL_SECONDS: Final = 0.5
 """The source must stand still at least so long, or a few keys could be compared between any two writes."""
-_WRITTEN: Final = "Clients still write to the source."
-_DIFFERED: Final = "Keys that differed: {:,}."
+_AGAINST_DIFFERENCES: Final = (
+    "Stop the clients that write to either side, raise maxmemory if keys are evicted here, or correct a "
+    "clock that makes them expire early."
+)
 
 
 def find_problem(importer: Importer, progress: Progress) -> str:
@@ -31,17 +34,19 @@ def find_problem(importer: Importer, progress: Progress) -> str:
     Keys that can't be copied at all end the attempts too. They are in `importer.failures`.
     """
     for attempt in range(1, ATTEMPTS_MAX + 1):
+        replacements = importer.target.replacements
         motion, differed = _attempt(importer, progress)
-        if importer.failures or not (differed or motion is Motion.WRITTEN):
+        if importer.target.ask_for_replacements() > replacements:
+            problem, advice = f"{REPLACED}.", "Let it run undisturbed."
+        elif importer.failures or not (differed or motion is Motion.WRITTEN):
             return importer.find_miscount()
+        elif motion is Motion.WRITTEN:
+            problem, advice = "Clients still write to the source.", "Stop them."
+        else:
+            problem, advice = f"Keys that differed: {differed:,}.", _AGAINST_DIFFERENCES
         if attempt < ATTEMPTS_MAX:
-            say(f"{_WRITTEN if motion is Motion.WRITTEN else _DIFFERED.format(differed)} Comparing again.")
-    if motion is Motion.WRITTEN:
-        return f"{_WRITTEN} Stop them."
-    return (
-        f"{_DIFFERED.format(differed)} Stop the clients that write to either side, raise maxmemory if keys "
-        "are evicted here, or correct a clock that makes them expire early."
-    )
+            say(f"{problem} Comparing again.")
+    return f"{problem} {advice}"
 
 
 def _attempt(importer: Importer, progress: Progress) -> tuple[Motion, int]:
