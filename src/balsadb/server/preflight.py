@@ -44,6 +44,13 @@ async def listen(
         raise UsageError(f"{flag} {address}: {error.strerror or error}") from None
 
 
+class _Closing(asyncio.Protocol):
+    """Disconnects whoever connects while a port is tried. Closing the port would leave them waiting."""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        transport.close()
+
+
 async def preflight(config: ServeConfig, files: Files) -> None:
     """Raise what a start would raise for its open files, its data directory or its ports."""
     reserve_descriptors(config)
@@ -52,7 +59,7 @@ async def preflight(config: ServeConfig, files: Files) -> None:
 
         async def bind(host: str, port: int) -> None:
             loop = asyncio.get_running_loop()
-            stack.callback((await loop.create_server(asyncio.Protocol, host, port, reuse_address=True)).close)
+            stack.callback((await loop.create_server(_Closing, host, port, reuse_address=True)).close)
 
         for flag, address in (
             ("--peer-listen", config.peer_listen),
