@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import math
 import os
 import sys
 import tempfile
@@ -31,7 +30,7 @@ CPU_FACTOR, CPU_SECONDS = 2.5, 0.000_1
 """The same for one command."""
 REPEATS = 5
 TRIES_MIN, TRIES_MAX = 3, 20
-"""Other processes can only add to a command's CPU time, so the least of several tries counts."""
+"""Other processes add to the CPU time, and a rare try shows far too little. So the second least counts."""
 COMMANDS = (
     (0, "GET kept:7"),
     (0, "GET removed:00000007"),
@@ -109,15 +108,13 @@ def copy_data(old: Twin, young: Twin) -> None:
 def differences(old: Twin, young: Twin) -> Iterator[str]:
     """Yield what the old node takes too much of. All figures are printed."""
     for database, *commands in COMMANDS:
-        least = [math.inf, math.inf]
-        for tries in range(1, TRIES_MAX + 1):
-            least = [
-                min(before, twin.cpu_seconds(database, *commands))
-                for before, twin in zip(least, (old, young), strict=True)
-            ]
-            is_alike = least[0] <= CPU_FACTOR * least[1] + CPU_SECONDS
-            if is_alike and tries >= TRIES_MIN:
-                break
+        tries = []
+        while len(tries) < TRIES_MAX:
+            tries.append([twin.cpu_seconds(database, *commands) for twin in (old, young)])
+            if len(tries) >= TRIES_MIN:
+                least = [sorted(times)[1] for times in zip(*tries, strict=True)]
+                if is_alike := least[0] <= CPU_FACTOR * least[1] + CPU_SECONDS:
+                    break
         print(line := f"CPU time of {commands[0]!s:.40}: {least[0] * 1e6:,.0f} us, not {least[1] * 1e6:,.0f}")
         if not is_alike:
             yield line
