@@ -16,7 +16,8 @@ from e2e.load import Connection
 from kit.waiting import wait_until
 
 KEYS = [b"price:%d" % number for number in range(2_000)]
-RENEWALS = 50
+RENEWALS = 100
+"""Fewer than `TOMBSTONES_MIN` tombstones may stay, with their entries. That must be far less than a third."""
 RENEW = (
     b"for n, key in ipairs(KEYS) do redis.call('SET', key, 1) redis.call('PEXPIREAT', key, ARGV[1] + n) end"
 )
@@ -36,6 +37,7 @@ def state_bytes(cluster):
 
 @pytest.mark.slow
 @pytest.mark.extra
+@pytest.mark.timeout(600)
 def test_the_state_shrinks_and_every_key_expires_on_time(tmp_path):
     release = sources("0.7.0", tmp_path / "release")
     with ExitStack() as stack:
@@ -43,7 +45,7 @@ def test_the_state_shrinks_and_every_key_expires_on_time(tmp_path):
         with closing(Connection(older.nodes[1].client_address)) as connection:
             for deadline_ms in range(FAR_MS - RENEWALS, FAR_MS + 1):
                 assert connection.call(b"EVAL", RENEW, b"%d" % len(KEYS), *KEYS, b"%d" % deadline_ms) is None
-        assert len(stored_entries(older)) == len(KEYS) + 100_000
+        assert len(stored_entries(older)) == len(KEYS) + 200_000
         older.stop(1)
         before = state_bytes(older)
         newer = twin(stack, older, **{"auto-finish-upgrades": True})
