@@ -45,7 +45,7 @@ async def listen(
 
 
 class _Closing(asyncio.Protocol):
-    """Disconnects whoever connects while a port is tried. Closing the port would leave them waiting."""
+    """Closes each accepted connection, which closing the listening socket would not do."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         transport.close()
