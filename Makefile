@@ -230,7 +230,7 @@ bench: $(NATIVE_READY) $(VENV)/.with-bench
 
 # Mixes of heavy readers for MINUTES (default 20), which must neither stall a node nor exhaust its memory. SEED=n repeats
 # a run, BUILD=native uses the compiled package, ONLY="JSON. KEYS" selects reads, and DIRECTORY keeps the loaded data.
-fairness: $(if $(filter native,$(BUILD)),$(NATIVE_READY),$(READY))
+fairness: $(if $(filter native,$(BUILD)),$(NATIVE_READY),$(TEST))
 	$(if $(filter native,$(BUILD)),$(NATIVE)/bin,$(BIN))/python benchmarks/fairness.py \
 		$(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY)) \
 		$(if $(DIRECTORY),--directory $(DIRECTORY))
