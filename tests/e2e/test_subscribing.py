@@ -1,7 +1,8 @@
-"""Where a subscription begins, at a node that is behind, and when it no longer counts."""
+"""Where a subscription begins and ends, at a node that is behind, and when it no longer counts."""
 
 from __future__ import annotations
 
+import contextlib
 import time
 
 import pytest
@@ -47,6 +48,53 @@ def test_a_subscriber_gets_no_message_from_before_it_connected(shared_cluster, k
     assert subscriber.read_response()[-1] == b"new"
     publisher.disconnect()
     subscriber.disconnect()
+
+
+@pytest.fixture
+def lagging(shared_cluster):
+    """A publisher at the leader, a connection to a follower, and a block in which that follower is frozen."""
+    cluster = shared_cluster
+    leader = cluster.wait_leader()
+    behind = leader % 3 + 1
+    publisher, subscriber = connect(cluster.servers[leader - 1]), connect(cluster.servers[behind - 1])
+
+    @contextlib.contextmanager
+    def frozen():
+        cluster.pause(behind)
+        try:
+            yield
+        finally:
+            cluster.resume(behind)
+
+    yield publisher, subscriber, frozen
+    publisher.disconnect()
+    subscriber.disconnect()
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_subscription_ends_after_the_messages_that_were_published_before(lagging, kind):
+    publisher, subscriber, frozen = lagging
+    leave = kind.replace("SUBSCRIBE", "UNSUBSCRIBE")
+    ask(subscriber, kind, "news")
+    with frozen():
+        for number in range(20):
+            ask(publisher, "SPUBLISH" if kind == "SSUBSCRIBE" else "PUBLISH", "news", number)
+        subscriber.send_command(leave)
+    assert [subscriber.read_response()[-1] for _ in range(20)] == [b"%d" % number for number in range(20)]
+    assert subscriber.read_response() == [leave.lower().encode(), b"news", 0]
+
+
+def test_a_subscription_behind_it_gets_what_is_published_before_its_confirmation(lagging):
+    """Celery leaves the channel of one result, subscribes to that of the next, and sends the task at once."""
+    publisher, subscriber, frozen = lagging
+    ask(subscriber, "SUBSCRIBE", "first")
+    with frozen():
+        subscriber.send_command("UNSUBSCRIBE", "first")
+        subscriber.send_command("SUBSCRIBE", "second")
+        ask(publisher, "PUBLISH", "second", "result")
+    assert [subscriber.read_response()[0] for _ in range(2)] == [b"unsubscribe", b"subscribe"]
+    ask(publisher, "PUBLISH", "second", "later")
+    assert subscriber.read_response()[-1] == b"result"
 
 
 @pytest.mark.alone

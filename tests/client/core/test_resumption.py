@@ -1,4 +1,6 @@
-"""When a subscriber stops looking for a node that has its messages."""
+"""When a subscriber stops looking for a node that has its messages, and when it stops waiting for them."""
+
+import pytest
 
 from balsadb.client.core.call import ClerkOptions, Connect, Send
 from balsadb.client.core.router import Router
@@ -42,3 +44,23 @@ def test_one_node_that_refuses_twice_ends_it_if_no_other_answers():
             elif isinstance(action, Connect):
                 core.connect_failed(action.number, "refused", now)
     assert (connection.has_ended, connection.was_not_resumed, resumptions) == (True, True, 2)
+
+
+@pytest.mark.parametrize(("behind", "notices"), [(b"PSUBSCRIBE", 1), (b"PUNSUBSCRIBE", 0)])
+def test_a_node_hears_of_a_subscription_that_is_queued_behind_an_unsubscribe(behind, notices):
+    core = Router(SERVERS, ClerkOptions(fail_fast=False), Highest(), secure=True, raw=True)
+    connection = FailoverConnection(ConnectionState(), Policy(core, 100), {})
+    commands = [b"SUBSCRIBE", b"news"], [b"UNSUBSCRIBE", b"never"], [b"PING"], [behind, b"*"], [b"PING"]
+    words = []
+    for argv in commands:
+        connection.enqueue([argv])
+        for _ in range(5):
+            connection.advance(1.0)
+            for action in core.actions(1.0):
+                if isinstance(action, Connect):
+                    core.connected(action.number, 1.0)
+                elif isinstance(action, Send):
+                    words += (new := [argv[-1] for argv in CommandParser().feed(action.data)])
+                    if b"never" not in words:
+                        core.received(action.number, b"".join(REPLIES[word] for word in new), 1.0)
+    assert words[words.index(b"never") + 1 :] == [b"SUBSCRIBING"] * notices

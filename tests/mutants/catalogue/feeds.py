@@ -107,6 +107,17 @@ FEED_BUGS = (
         focus=FEEDS,
     ),
     mutant(
+        "UNSUBSCRIBE overtakes the messages that its node has not applied",
+        "M6",
+        60,
+        (
+            "server.clients.net.unsubscribe_barrier:UnsubscribeBarrier.holds_back",
+            "if self.cleared > 0 or",
+            "if True or",
+        ),
+        focus=FEEDS,
+    ),
+    mutant(
         "a subscriber resumes at a node that no longer has its messages",
         "M6",
         40,

@@ -60,6 +60,7 @@ def test_a_subscription_changes_after_the_commands_before_it(is_one_chunk, comma
         connection.data_received(chunk)
     assert subscriptions.listeners(Kind.CHANNEL, b"news") == before
     server.answer(7)
+    server.answer(None)  # the read barrier of UNSUBSCRIBE
     assert subscriptions.listeners(Kind.CHANNEL, b"news") == after
 
 

@@ -337,6 +337,8 @@ class FailoverConnection:
             if not started:
                 queued.appendleft(argv)
                 break
+        if self._state_commands.is_unsubscribing:
+            self._state_commands.announce_subscription()
 
     def _run_other(self, name: bytes, argv: list[bytes]) -> bool:
         """Run a command of the route `OTHER`. Return False if it has to wait."""

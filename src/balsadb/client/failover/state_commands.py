@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from balsadb.client.failover.pipeline import Pipeline
 from balsadb.client.failover.position import SubscriberPosition
@@ -17,12 +17,15 @@ from balsadb.client.failover.replies import (
 from balsadb.client.failover.routes import (
     name_of,
 )
+from balsadb.client.failover.state import SUBSCRIBING
 from balsadb.client.failover.transaction import OK
 from balsadb.client.protocol.encoding import Kind, unchecked
 from balsadb.client.protocol.error_classes import is_of_watch_limit
 from balsadb.protocol.command_slots import NO_REVISION
 from balsadb.resp.decode import encode_command
 from balsadb.resp.frames import decode_frame
+
+_SUBSCRIBING: Final = unchecked(Kind.READ, [b"CLERK", b"SUBSCRIBING"])
 
 
 class StateCommands:
@@ -42,6 +45,8 @@ class StateCommands:
         self._state = pipeline.state
         self._position = position
         self._follow_client = follow_client
+        self.is_unsubscribing = False
+        """True while the node may make an UNSUBSCRIBE wait for earlier messages."""
 
     def reset(self) -> None:
         """Run RESET."""
@@ -65,8 +70,16 @@ class StateCommands:
         self._pipeline.run_alone(call, partial(self._subscribed, argv))
         self._position.begin(argv, call, self._policy.now)
         self._state.begin(b"SUBSCRIBE")
+        self.is_unsubscribing = not _subscribes(argv)
+
+    def announce_subscription(self) -> None:
+        """End that wait if a SUBSCRIBE is queued behind it, as that would on a connection to a node."""
+        if any(_subscribes(argv) for argv in reversed(self._pipeline.queued)):
+            self.is_unsubscribing = False
+            self._policy.submit(_SUBSCRIBING)  # its reply is ignored
 
     def _subscribed(self, argv: list[bytes], pending: Pending) -> list[bytes]:
+        self.is_unsubscribing = False
         call = pending.call
         replies = [*leading_replies(call), last_reply(call)]
         if has_failed(call):
@@ -146,6 +159,11 @@ class StateCommands:
             return pending.reply()
         self._replies.set_mode(mode)
         return [OK] if mode == b"ON" else []
+
+
+def _subscribes(argv: list[bytes]) -> bool:
+    change = SUBSCRIBING.get(name_of(argv[0]))
+    return change is not None and change[1]
 
 
 def logs_in(name: bytes, argv: list[bytes]) -> bool:

@@ -26,6 +26,7 @@ from balsadb.server.clients.dispatch.command_group import CommandGroup
 from balsadb.server.clients.dispatch.dispatcher import Dispatcher
 from balsadb.server.clients.net.heartbeats import HEARTBEAT_MS
 from balsadb.server.clients.net.reply_queue import ReplyQueue
+from balsadb.server.clients.net.unsubscribe_barrier import UnsubscribeBarrier
 from balsadb.server.clients.services.fan_out import Unencoded
 from balsadb.server.telemetry.counters import CommandCounts
 from balsadb.shards.broadcasts import Broadcasts
@@ -77,6 +78,7 @@ class ClientPort(asyncio.Protocol):
         self._dispatcher = Dispatcher(self.state, view, counts)
         self._replies = ReplyQueue(counts)
         self._backlog: list[list[bytes]] = []
+        self._barrier = UnsubscribeBarrier(self, self._hand_in, self.drop_subscriber)
         self._is_held = False
         """True while the backlog waits for the replies to all earlier commands."""
 
@@ -153,7 +155,11 @@ class ClientPort(asyncio.Protocol):
             self._is_held = self._is_held and bool(self._replies.items)
             if self._is_held or not self._backlog or self._replies.holds_back(self._backlog[0]):
                 return
+            if self._barrier.holds_back(self.state, self._backlog):
+                return
+            before = len(self._backlog)
             self._dispatch()
+            self._barrier.cleared -= before - len(self._backlog)
 
     def _dispatch(self) -> None:
         """Take the next group of commands from the backlog."""
@@ -188,6 +194,9 @@ class ClientPort(asyncio.Protocol):
     def _ask(self, request: Request) -> None:
         self._replies.items.append(request)
         self._replies.unanswered += request.answers
+        self._hand_in(request)
+
+    def _hand_in(self, request: Request) -> None:
         self._replica.submit(request)
         self._server.wake()
 

@@ -99,6 +99,7 @@ CLERK: Final = Container(
         b"POSITIONS": _positions,
         b"READ": lambda *_: _NOT_FIRST,
         b"RESUME": lambda *_: _WITHOUT_POSITIONS,
+        b"SUBSCRIBING": lambda *_: OK,
         b"TERM": _term,
         b"WATCH": lambda *_: _WITHOUT_MULTI,
     },

@@ -29,11 +29,10 @@ def _unsubscribe(kind: Kind, client: ClientState, view: NodeView, argv: list[byt
 
 
 ADDING: Final = {b"SUBSCRIBE": Kind.CHANNEL, b"PSUBSCRIBE": Kind.PATTERN, b"SSUBSCRIBE": Kind.SHARD}
+REMOVING: Final = {b"UNSUBSCRIBE": Kind.CHANNEL, b"PUNSUBSCRIBE": Kind.PATTERN, b"SUNSUBSCRIBE": Kind.SHARD}
 SUBSCRIBING: Final = {
     **{name: partial(_subscribe, kind) for name, kind in ADDING.items()},
-    b"UNSUBSCRIBE": partial(_unsubscribe, Kind.CHANNEL),
-    b"PUNSUBSCRIBE": partial(_unsubscribe, Kind.PATTERN),
-    b"SUNSUBSCRIBE": partial(_unsubscribe, Kind.SHARD),
+    **{name: partial(_unsubscribe, kind) for name, kind in REMOVING.items()},
 }
 
 
@@ -47,9 +46,8 @@ def delays_subscribing(writes: list[list[bytes]], answers: int) -> bool:
 
 
 def awaits_relay(client: ClientState, view: NodeView, argv: list[bytes]) -> bool:
-    """Tell whether one of `SUBSCRIBING` can be confirmed only when another shard knows of it."""
-    kind = ADDING.get(argv[0].upper())
-    return kind is not None and is_relayed(client, view.shards.ownership, kind, argv[1:])
+    """Tell whether one of `ADDING` can be confirmed only when another shard knows of it."""
+    return is_relayed(client, view.shards.ownership, ADDING[argv[0].upper()], argv[1:])
 
 
 def confirm_relayed(client: ClientState, view: NodeView, confirmation: Reply, outcome: Reply) -> Reply:

@@ -26,7 +26,8 @@ from balsadb.server.clients.commands.clerk import begin_resume
 from balsadb.server.clients.commands.config import logged_form
 from balsadb.server.clients.commands.connection import read_login
 from balsadb.server.clients.commands.pubsub import (
-    SUBSCRIBING,
+    ADDING,
+    REMOVING,
     awaits_relay,
     confirm_relayed,
     delays_subscribing,
@@ -295,5 +296,8 @@ _TAKERS: Final[dict[bytes, Callable[[NodeCommands, CommandGroup, Command, list[b
     b"SENTINEL": NodeCommands._sentinel,
     b"WAIT": NodeCommands._wait,
     b"WAITAOF": NodeCommands._wait,
-    **dict.fromkeys(SUBSCRIBING, NodeCommands._subscribe),
+    **dict.fromkeys(ADDING, NodeCommands._subscribe),
+    **dict.fromkeys(
+        REMOVING, NodeCommands._answer_alone
+    ),  # `UnsubscribeBarrier` sees a group's first command
 }

@@ -8,6 +8,7 @@ from typing import Final
 from balsadb.resp.decode import encode_command
 from balsadb.resp.parser import CommandParser
 from balsadb.server.clients.net.input_buffer import InputBuffer
+from balsadb.server.clients.net.unsubscribe_barrier import UnsubscribeBarrier
 
 INPUT_SLICE_BYTES: Final = 16 * 1024
 """A larger chunk of input is parsed in slices of this size. One socket read can return 256 KiB, and parsing
@@ -28,7 +29,7 @@ class ClientInput:
     replies.
     """
 
-    __slots__ = ("backlog", "deferred", "eof", "gathered_bytes", "parser")
+    __slots__ = ("backlog", "barrier", "deferred", "eof", "gathered_bytes", "parser")
 
     def __init__(self) -> None:
         self.deferred = InputBuffer()
@@ -37,6 +38,8 @@ class ClientInput:
         """Holds the unfinished command, if there is one."""
         self.backlog: list[list[bytes]] = []
         """Commands that were parsed but not dispatched."""
+        self.barrier: UnsubscribeBarrier | None = None
+        """Set once the client has subscribed."""
         self.gathered_bytes = 0
         """Bytes of `deferred` that `gather` has parsed since the last dispatch. If this is 0, any commands in
         `backlog` are waiting for the replies to earlier commands."""
@@ -47,6 +50,11 @@ class ClientInput:
     def pending(self) -> bool:
         """Whether there are parsed commands or deferred bytes left to process."""
         return bool(self.backlog) or self.deferred.length > 0
+
+    @property
+    def looks_ahead(self) -> bool:
+        """Whether further input must be read and parsed, although the backlog has to wait."""
+        return self.barrier is not None and self.barrier.looks_ahead
 
     @property
     def memory_bytes(self) -> int:
@@ -88,5 +96,6 @@ class ClientInput:
     def clear(self) -> None:
         """Discard all input and free its memory."""
         self.backlog.clear()
+        self.barrier = None
         self.deferred.clear()
         self.parser = CommandParser(discards=True)

@@ -43,6 +43,7 @@ from balsadb.server.clients.net.quick_answers import answer_at_once
 from balsadb.server.clients.net.registry import ClientRegistry
 from balsadb.server.clients.net.reply_queue import OUTPUT_BYTES_HIGH, ReplyQueue
 from balsadb.server.clients.net.reply_weight import unread_bytes
+from balsadb.server.clients.net.unsubscribe_barrier import UnsubscribeBarrier
 from balsadb.server.clients.services.fan_out import Unencoded
 
 SMALL_INPUT_BYTES: Final = 512
@@ -290,7 +291,10 @@ class ClientConnection(Client):
     def _advance(self) -> None:
         """Dispatch the next command group from the backlog of parsed commands."""
         incoming, flow = self._input, self._flow
-        if self._replies.holds_back(incoming.backlog[0]):
+        barrier = incoming.barrier
+        if self._replies.holds_back(incoming.backlog[0]) or (
+            barrier is not None and barrier.holds_back(self.state, incoming.backlog)
+        ):
             flow.pause_reading(self)
             return
         group = (
@@ -300,6 +304,8 @@ class ClientConnection(Client):
         )
         if self._registry.monitors.clients or self._registry.key_frequency.counting:
             observe(self._registry, self.state, group, incoming.backlog[: group.taken])
+        if barrier is not None:
+            barrier.cleared -= group.taken
         if group.taken == len(incoming.backlog) or group.closing:
             incoming.backlog = []
         else:
@@ -372,6 +378,7 @@ class ClientConnection(Client):
         """Hold back the replies that follow until the leader has told its log time (`Subscriptions`)."""
         request = Request(ConnectionOrder(self), RequestKind.CLOCK, [], (), 1, 0)
         self.state.subscribed_since = request
+        self._input.barrier = UnsubscribeBarrier(self, self._registry.submit, self.drop)
         self._submit_request(request)
 
     # ------------------------------------------------------------------- users
@@ -510,7 +517,7 @@ class ClientConnection(Client):
             if not self._replies.items and flow.stall is None:
                 self._return_to_preauth()
                 return
-        elif incoming.backlog and not incoming.gathered_bytes:
+        elif incoming.backlog and not (incoming.gathered_bytes or incoming.looks_ahead):
             if not (self._replies.items or flow.output_full(self)):
                 self._advance()
         elif incoming.deferred.length:

@@ -139,7 +139,9 @@ class FlowControl:
         incoming = self._input
         if self.closing or self.logged_out(client) or self.output_full(client):
             return False
-        if (incoming.backlog and not incoming.gathered_bytes) or self._replies.awaited is not None:
+        if incoming.backlog and not (incoming.gathered_bytes or incoming.looks_ahead):
+            return False
+        if self._replies.awaited is not None:
             return False
         scheduler = self._registry.scheduler
         is_tight = scheduler.is_crowded or self._registry.buffers.total_bytes > HEAVY_READS_BYTES_HIGH
@@ -159,8 +161,12 @@ class FlowControl:
         command = lookup(begun[0]) if len(begun) > _LIGHT_ARGUMENTS_MAX else None
         return command is not None and command.kind is Kind.READ
 
+    def _waits(self) -> bool:
+        """Tell whether the client is in a wait that a disconnect or further input may end."""
+        return self._replies.blocking or self._input.looks_ahead
+
     def pause_reading(self, client: Client) -> None:
-        """Pause reading from the client, unless it is in a blocking command or write-blocked.
+        """Pause reading from the client, unless it is in such a wait or write-blocked.
 
         A write-blocked client may have to finish sending its pipeline before it reads any reply. Both
         exceptions hold only within limits on the buffered input.
@@ -169,7 +175,7 @@ class FlowControl:
         if self.reading_paused or transport is None:
             return
         if not self.closing:
-            if self._replies.blocking and self._input.deferred.length <= WAITING_INPUT_BYTES:
+            if self._waits() and self._input.deferred.length <= WAITING_INPUT_BYTES:
                 return
             if self.stall is not None and self._registry.buffers.may_hold(client):
                 return
@@ -183,7 +189,7 @@ class FlowControl:
             return
         if self.stall is not None:
             ready = not self._input.eof and self._registry.buffers.may_hold(client)
-        elif self._replies.blocking:  # or the node would not notice a disconnect
+        elif self._waits():
             ready = not self._input.eof and self._input.deferred.length <= WAITING_INPUT_BYTES
         else:
             ready = (

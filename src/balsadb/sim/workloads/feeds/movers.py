@@ -89,6 +89,10 @@ class Subscription:
             return len(expected) == len(self._places)
         return bool(expected) and self._is_due(expected[-1])
 
+    def lacks(self, count: int) -> bool:
+        """Tell whether one of the first `count` of `Book.messages` is certainly still to come."""
+        return self.is_behind and max(self._expected()) < count
+
     def hear(self, channel: bytes, content: bytes, earliest: int) -> int | None:
         """Take a message, and return its first possible place from `earliest` on; None if it has none."""
         messages = self._book.messages
@@ -163,6 +167,8 @@ class Mover(Visitor):
         self._subscriptions: dict[Kind, Subscription] = {}
         self._earliest = 0
         """No later message, of any subscription, is before this place in `Book.messages`."""
+        self._published = 0
+        """How many messages were committed when the latest command was sent."""
         self._moves: int | None = None
 
     def begin(self) -> None:
@@ -176,6 +182,7 @@ class Mover(Visitor):
         if self._connection.is_idle:
             kind, name = self._rng.choice(WANTED)
             adds = self._rng.random() < 0.8
+            self._published = len(self._book.messages)
             self._connection.enqueue([[WORDS[kind][not adds].upper(), name]])
             self._advance([])
             self._sockets.wake()
@@ -204,7 +211,10 @@ class Mover(Visitor):
         if words[0] == WORDS[kind][0]:
             self._subscriptions.setdefault(kind, Subscription(self._book, kind, words[1]))
         elif words[0] == WORDS[kind][1]:
-            self._subscriptions.pop(kind, None)
+            subscription = self._subscriptions.pop(kind, None)
+            if subscription is not None and subscription.lacks(self._published):
+                what = f"misses a message that was published before its {words[0].upper().decode()}"
+                raise SafetyViolation("feeds", f"subscriber {self.number}, which moves, {what}")
         else:
             self._hear(kind, *words[-2:])
 
