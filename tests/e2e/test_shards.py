@@ -106,6 +106,23 @@ def test_programs_follow_their_database_and_need_no_other_shard():
 
 
 @pytest.mark.extra
+def test_a_new_node_may_choose_its_id():
+    with LocalCluster(nodes=1) as cluster:
+        with plain(cluster.servers[0], 1) as client:
+            client.set("k", "v")
+        new = cluster.shards["cache"] = LocalCluster(
+            1,
+            settings={"shard": "cache", "join": cluster.servers[0]},
+            command=[sys.executable, "-m", "balsadb", "serve", "--id", "7"],
+        )
+        new.start()
+        split(cluster, "cache", 1)
+        with plain(new.servers[0], 1) as client:
+            assert client.get("k") == b"v"
+        assert pairs(ask(parse_address(new.servers[0]), ["RAFT", "STATUS"], 10))["id"] == 7
+
+
+@pytest.mark.extra
 def test_split_names_what_it_would_break_and_can_be_repeated():
     with LocalCluster(nodes=1) as cluster, plain(cluster.servers[0], 1) as client:
         assert "balsadb serve --join" in shard(cluster, "split", "cache", "--database=1", "--dry-run").stderr

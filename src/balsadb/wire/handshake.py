@@ -25,6 +25,8 @@ MESSAGES = 0
 """The `Hello.purpose` of a connection that carries Raft messages."""
 STATE = 1
 """The `Hello.purpose` of a connection that carries one snapshot (`transfer.py`)."""
+NO_STORE = bytes(16)
+"""The `Hello.store_id` of a new node that only checks that it would be let in."""
 
 NO_PROOF = 0
 """The `Hello.authentication` without a shared secret. TLS certificates may authenticate the peer instead."""
@@ -58,7 +60,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     target_id: NodeNumber
     """Node id that the dialler means to reach."""
     store_id: Identity
-    """Identity of the dialler's data directory."""
+    """Identity of the dialler's data directory, or `NO_STORE`."""
     boot: Counter
     """How often the dialler has started with this directory."""
     client_address: Address

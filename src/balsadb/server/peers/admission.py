@@ -25,7 +25,7 @@ from balsadb.server.runtime.failure import stop_process
 from balsadb.storage.directory.datadir import DataDirectory, Meta
 from balsadb.version import __version__
 from balsadb.wire.frame import PROTOCOL_VERSION, Hello, Refused, Welcome
-from balsadb.wire.handshake import MESSAGES
+from balsadb.wire.handshake import MESSAGES, NO_STORE
 
 IDENTITIES_MAX = 1024
 """Limit on the nodes for which handshake data (store id, client address, feature level) is kept in memory. It
@@ -224,7 +224,7 @@ class Admission:
             # Accept a node that is missing from our configuration, because our log may be lagging (rule M1).
             # If the node is a voter, refusing it could keep it from ever being elected. Checking its store id
             # is left to the members that have it in their configuration.
-            if len(self._replica.identities) < IDENTITIES_MAX:
+            if store_id != NO_STORE and len(self._replica.identities) < IDENTITIES_MAX:
                 self._replica.identities[node] = (store_id, client_address)
             return None
         reason = stranger(configuration, node, store_id)

@@ -33,6 +33,7 @@ from balsadb.server.peers.trust import PeerTrust
 from balsadb.shards.reports import read_report
 from balsadb.util.address import format_address, parse_address
 from balsadb.wire.frame import PROTOCOL_VERSION, Hello
+from balsadb.wire.handshake import NO_STORE
 
 ASK_SECONDS: Final = 2.0
 """Timeout of one question to a peer."""
@@ -234,7 +235,7 @@ class Discovery:
                 cluster_digest=bytes(16),
                 node_id=(self._config.shard and self._config.id) or NO_ID_YET,
                 target_id=target,
-                store_id=bytes(16),
+                store_id=NO_STORE,
                 boot=1,
                 client_address=self._config.advertise,
                 admitted=False,
