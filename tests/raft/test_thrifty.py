@@ -101,6 +101,17 @@ def test_another_one_takes_the_place_of_a_follower_that_is_silent(cluster):
     assert spared(cluster) == {2}
 
 
+def test_a_race_that_a_late_quorum_begins_leaves_no_entry_unsent(cluster):
+    cluster.isolate(2)
+    cluster.slow_disks = {3}
+    for _ in range(2):
+        cluster.propose(1)
+        cluster.settle()
+        cluster.tick(only=[1])
+    assert not spared(cluster)
+    assert cluster.node(3).last_index == cluster.node(1).last_index
+
+
 def test_a_read_finds_another_follower_too_when_one_is_silent(cluster):
     cluster.isolate(2)
     context = cluster.read(1)

@@ -40,12 +40,12 @@ def tick(core: Core, leader: Leader) -> None:
 
     If an entry or read from the previous tick still lacks a quorum, send to all followers at once again.
     """
+    if any(peer.spared for peer in leader.peers):
+        leader.to_spared = leader.dirty = True
     pending = leader.reads_pending
     if core.log.commit_index < leader.late_index or (pending and pending[0][0] <= leader.late_round):
         begin_race(core, leader)
     leader.late_index, leader.late_round = core.log.last_index, leader.round
-    if any(peer.spared for peer in leader.peers):
-        leader.to_spared = leader.dirty = True
 
 
 def begin_race(core: Core, leader: Leader) -> None:
