@@ -1,4 +1,4 @@
-"""A state machine that is fed by hand. The oracle of the recipes also imports this on release 0.5.0."""
+"""A state machine that is fed by hand."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def at_level(machine: StateMachine, level: int = NEWEST) -> StateMachine:
     raise_level(machine._space, [RAISE_LEVEL, b"%d" % level])
     if level >= 4:
         machine.databases.unmeasured = None  # as after a new cluster's RAFT.MEASURE
-    if getattr(machine.features, "pruned_expiry_index", False):
+    if machine.features.pruned_expiry_index:
         machine.databases.unpruned = None
     return machine
 

@@ -73,6 +73,9 @@ def test_the_models_notice_a_planted_bug(bug):
 
 HUNT = """
 import sys
+from balsadb.kv import protocol
+from balsadb.kv.protocol import batch, reply
+sys.modules.update({"balsadb.protocol": protocol, "balsadb.protocol.reply": reply, "kv.old_batches": batch})
 from client.recipes.oracle.campaign import run_seed
 missing = set(sys.argv[2:])
 for seed in range(int(sys.argv[1])):
@@ -81,10 +84,12 @@ for seed in range(int(sys.argv[1])):
         break
 print(sorted(missing))
 """
+"""Runs the models on 0.5.0, whose modules it gives the names that they import."""
 
 
 @pytest.mark.long
 def test_the_models_notice_the_faults_of_0_5_0(tmp_path):
-    path = os.pathsep.join([str(sources("0.5.0", tmp_path)), str(ROOT / "tests")])
+    folders = sources("0.5.0", tmp_path, "tests/kv"), tmp_path / "tests", ROOT / "tests"
+    path = os.pathsep.join(map(str, folders))
     command = [sys.executable, "-P", "-c", HUNT, str(HUNTED_SEEDS), *FAULTS_OF_0_5_0]
     assert subprocess.check_output(command, env=os.environ | {"PYTHONPATH": path}, text=True) == "[]\n"
