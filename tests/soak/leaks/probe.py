@@ -7,6 +7,7 @@ reply is a line of JSON.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import gc
 import json
@@ -14,6 +15,9 @@ import math
 import re
 import sys
 import tracemalloc
+from collections.abc import Iterator
+
+import msgspec
 
 from balsadb.server.clients.net.timeouts import SWEEP_PARTS
 from balsadb.server.runtime import data
@@ -69,9 +73,23 @@ class NodeProbe(Probe):
             self.server.registry.sweeper._sweep()
         limits.trim(self.server, checksums_kept=8)
         self.server.registry.slow_log.entries.clear()
+        self.server.replica.messages._messages.clear()
         gc.collect(1)
         gc.freeze()  # a node runs no full collections, so an old reference cycle is a leak
-        return await super().measure() | {"the log's index": (0, -self._index_bytes())}
+        with self._without_removals() as packed:
+            lines = await super().measure()
+        return lines | {"the log's index": (0, -self._index_bytes()), "removals": (0, -len(packed))}
+
+    @contextlib.contextmanager
+    def _without_removals(self) -> Iterator[bytes]:
+        """Keep the trace of removed keys, a table of a fixed size once it is full, in one piece of bytes."""
+        machine = self.server.replica.machine
+        removals = machine._space.removals
+        packed = bytes(memoryview(removals.encode()))  # without spare capacity
+        machine._written = msgspec.structs.replace(machine._written, removals=packed)
+        removals.load(b"")
+        yield packed
+        removals.load(packed)
 
     async def _write_records(self) -> None:
         """Make a checkpoint, and drop the hash table slots that deleted keys have left."""
