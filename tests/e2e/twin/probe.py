@@ -9,6 +9,7 @@ import sys
 import time
 from unittest.mock import patch
 
+from balsadb.replica.reads import read_costs
 from balsadb.replica.writes import pacer
 from balsadb.server.runtime import memory, tombstones
 from balsadb.storage.state.rocksdb import Compaction
@@ -79,4 +80,6 @@ async def listen(server) -> None:
 if __name__ == "__main__":
     launch = Launch()
     probe._scale_down()
+    # A read that other processes have delayed would make the next ones of its command run as long reads.
+    limits.replace(read_costs, "LONG_SECONDS", math.inf)
     launch.run(listen)
