@@ -1,5 +1,6 @@
 #!/bin/bash
-# Usage: boot.sh DIRECTORY NAME. Runs as PID 1 of new namespaces, and becomes the systemd of a machine called NAME.
+# Usage: boot.sh DIRECTORY NAME PYTHON. Runs as PID 1 of new namespaces, and becomes the systemd of a machine called NAME.
+# The Python with the prefix PYTHON is in /opt/python, since the service can't read home directories.
 # Its root is an overlay of this machine's, whose changes go to memory. It has no devices, and can't set the kernel.
 set -euo pipefail
 [ $$ = 1 ]
@@ -10,6 +11,8 @@ mkdir changes work root
 mount -t overlay overlay -o lowerdir=/,upperdir=changes,workdir=work root
 cp --remove-destination /etc/hosts root/etc/hosts
 cd root
+mkdir -p opt/python
+mount --bind -o ro "$3" opt/python
 mount -t proc proc proc
 mount --bind -o ro proc/sys proc/sys
 mount -t sysfs -o ro sysfs sys

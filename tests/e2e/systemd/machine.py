@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 from e2e.network import Namespace
 from installed import lacks, require
 
 BOOT = Path(__file__).with_name("boot.sh")
-PATH = "/opt/balsadb/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+PATH = "/opt/balsadb/bin:/opt/python/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def _cgroups() -> Path:
@@ -30,7 +31,8 @@ class Machine:
         self._cgroup.mkdir()
         enter = ["sh", "-c", f'echo $$ > {self._cgroup}/cgroup.procs && exec "$@"', "sh"]
         unshare = ["unshare", "--kill-child", "--pid", "--mount", "--uts", "--ipc", "--cgroup"]
-        boot = place.inside("setpriv", "--pdeathsig=KILL", *unshare, "bash", str(BOOT), str(directory), name)
+        script = ["bash", str(BOOT), str(directory), name, sys.base_prefix]
+        boot = place.inside("setpriv", "--pdeathsig=KILL", *unshare, *script)
         self._process = subprocess.Popen([*enter, *boot], stdin=subprocess.DEVNULL)
 
     @property
