@@ -297,7 +297,5 @@ _TAKERS: Final[dict[bytes, Callable[[NodeCommands, CommandGroup, Command, list[b
     b"WAIT": NodeCommands._wait,
     b"WAITAOF": NodeCommands._wait,
     **dict.fromkeys(ADDING, NodeCommands._subscribe),
-    **dict.fromkeys(
-        REMOVING, NodeCommands._answer_alone
-    ),  # `UnsubscribeBarrier` sees a group's first command
+    **dict.fromkeys(REMOVING, NodeCommands._answer_alone),  # so that `UnsubscribeBarrier` sees them
 }
