@@ -9,7 +9,6 @@ import sys
 import time
 from unittest.mock import patch
 
-from balsadb.replica.reads import read_costs
 from balsadb.replica.writes import pacer
 from balsadb.server.runtime import memory, tombstones
 from balsadb.storage.state.rocksdb import Compaction
@@ -49,6 +48,8 @@ class TwinProbe(probe.Probe):
         return not (expires_soon or jobs.in_flight or jobs._find_due() or jobs.pruning_ms is not None)
 
     async def cpu_seconds(self) -> float:
+        """Also forget which commands were long lately, as the `KEYS` that copies the data has been."""
+        self.server.replica.long_reads.queue.costs._debts.clear()
         return time.process_time()
 
     async def sizes(self) -> dict[str, int]:
@@ -80,6 +81,4 @@ async def listen(server) -> None:
 if __name__ == "__main__":
     launch = Launch()
     probe._scale_down()
-    # A read that other processes have delayed would make the next ones of its command run as long reads.
-    limits.replace(read_costs, "LONG_SECONDS", math.inf)
     launch.run(listen)
