@@ -106,6 +106,16 @@ def test_many_large_strings_in_one_reply_end_the_connection(monkeypatch):
         parser.feed(string)
 
 
+@pytest.mark.patches
+@pytest.mark.parametrize("size", [1, 1000, 100_000])
+def test_the_limit_of_a_reply_counts_its_strings_however_it_is_cut(monkeypatch, size):
+    monkeypatch.setattr(decode, "REPLY_BYTES_MAX", 10_000)
+    fitting = [b"0123456789"] * 1000
+    assert parse(encode_reply(fitting, resp3=True), size) == [fitting]
+    with pytest.raises(ProtocolError):
+        parse(encode_reply([*fitting, b"x"], resp3=True), size)
+
+
 def replies() -> st.SearchStrategy[Reply]:
     plain = st.one_of(
         st.binary(max_size=20),

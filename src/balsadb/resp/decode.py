@@ -131,7 +131,7 @@ class ReplyParser:
         strings, after = take_strings(data, position, innermost.left - 1)
         innermost.items.extend(strings)
         innermost.left -= len(strings)
-        self._bytes += after - position
+        self._bytes += sum(map(len, strings))
         if self._bytes > REPLY_BYTES_MAX:
             raise ProtocolError("a reply is too long")
         return after
