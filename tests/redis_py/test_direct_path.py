@@ -279,7 +279,8 @@ def test_the_timeout_counts_from_the_start_of_the_call(node, kind, monkeypatch):
 
 
 @pytest.mark.alone
-def test_a_blocked_event_loop_does_not_time_out_a_call_that_has_its_reply(node, monkeypatch):
+@pytest.mark.parametrize("blocks_after", [failover.DIRECT_SECONDS / 5, failover.DIRECT_SECONDS * 2])
+def test_a_blocked_event_loop_does_not_time_out_a_call_that_has_its_reply(node, monkeypatch, blocks_after):
     direct = count_direct_commands(monkeypatch)
 
     def resume_and_block():
@@ -291,8 +292,9 @@ def test_a_blocked_event_loop_does_not_time_out_a_call_that_has_its_reply(node, 
             while not direct.answered:
                 await client.set("a", "A")
             node.pause(1)
-            asyncio.get_running_loop().call_later(0.01, resume_and_block)
+            asyncio.get_running_loop().call_later(blocks_after, resume_and_block)
             assert await client.get("a") == b"A"
 
     asyncio.run(main())
-    assert direct.sent > direct.answered
+    has_left_direct_path = blocks_after > failover.DIRECT_SECONDS
+    assert (direct.sent, direct.answered) == (2, 1 if has_left_direct_path else 2)
