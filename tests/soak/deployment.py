@@ -13,6 +13,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
+from balsadb import BlockingClerk
 from balsadb.client.tools.ask import ask
 from balsadb.testing import LocalCluster
 from balsadb.util.address import parse_address
@@ -30,6 +31,7 @@ CACHE_DATABASE = 1
 CACHE_BYTES = 2 * 2**20
 SPREAD_DATABASE = 6
 BACKUPS_KEPT = 2
+REMOVED_BATCHES, REMOVED_KEYS = 300, 1_000
 SETTINGS = {
     "election-timeout-ms": 1000,
     "heartbeat-ms": 150,
@@ -90,6 +92,15 @@ def _own_host() -> str:
     return str(IPv4Address("127.1.0.0") + os.getpid())
 
 
+def _fill_removals(cluster: LocalCluster) -> None:
+    """Remove so many keys that both shards' traces of removals are full. Their size is replicated state."""
+    with BlockingClerk(cluster.servers, db=SPREAD_DATABASE, timeout=PATIENCE_SECONDS) as clerk:
+        for batch in range(REMOVED_BATCHES):
+            keys = [f"{{{batch}}}{number}" for number in range(REMOVED_KEYS)]
+            clerk.execute("MSET", *[word for key in keys for word in (key, "")])
+            clerk.execute("DEL", *keys)
+
+
 @contextlib.contextmanager
 def deployed(scratch: Path, logs: Path) -> Iterator[Deployment]:
     """Start the cluster and the proxy. In the end their logs are copied to `logs`."""
@@ -109,6 +120,7 @@ def deployed(scratch: Path, logs: Path) -> Iterator[Deployment]:
         _, shard = spread_over(cluster, SPREAD_DATABASE, 2)
         for node in shard.nodes.values():
             stack.callback(shutil.copyfile, node.log_path, logs / f"shard-{node.log_path.name}")
+        _fill_removals(cluster)
         proxy = stack.enter_context(local_proxy(cluster.servers, python=python))
         stack.callback(shutil.copyfile, proxy.log, logs / "proxy.log")
         yield Deployment(cluster, shard, links, proxy, scratch, logs)

@@ -21,6 +21,7 @@ CHECKSUMS_KEPT = 256
 HEADERS_KEPT = 160
 SLOW_COMMANDS_KEPT = 8
 CHANGE_FEED_BYTES = 2048 * KIB
+MESSAGE_HISTORY_BYTES = 128 * KIB
 
 
 def replace(module, name: str, value: object) -> None:
@@ -50,6 +51,7 @@ def trim(node: Node, checksums_kept: int = CHECKSUMS_KEPT) -> None:
     if replica.is_busy:
         return
     replica.machine._history.bytes_max = CHANGE_FEED_BYTES
+    replica.messages.bytes_max = MESSAGE_HISTORY_BYTES
     node.registry.slow_log.keep(SLOW_COMMANDS_KEPT)
     _trim_headers(replica.store.cache.headers)
     checksums = replica.repair._checksums
