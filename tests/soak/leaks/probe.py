@@ -73,7 +73,8 @@ class NodeProbe(Probe):
             self.server.registry.sweeper._sweep()
         limits.trim(self.server, checksums_kept=8)
         self.server.registry.slow_log.entries.clear()
-        self.server.replica.messages._messages.clear()
+        history = self.server.replica.messages
+        history._messages, history._bytes = [], 0
         gc.collect(1)
         gc.freeze()  # a node runs no full collections, so an old reference cycle is a leak
         with self._without_removals() as packed:
