@@ -42,9 +42,10 @@ ACKNOWLEDGED, UNKNOWN, LOST = "acknowledged", "UNKNOWN", "connection lost"
 class Pool:
     """The connections to one node or to the proxy. It counts the answers by their error code."""
 
-    def __init__(self, address: str, answers: Counter[str]) -> None:
+    def __init__(self, address: str, answers: Counter[str], patience: float = PATIENCE_SECONDS) -> None:
         self._address = parse_address(address)
         self._answers = answers
+        self._patience = patience
         self._idle: list[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = []
         self._busy = 0
 
@@ -61,7 +62,7 @@ class Pool:
         writer.write(REQUEST)
         line = b""
         with contextlib.suppress(OSError):
-            line = await asyncio.wait_for(reader.readline(), PATIENCE_SECONDS)
+            line = await asyncio.wait_for(reader.readline(), self._patience)
         if not line:
             writer.close()
             return LOST
@@ -114,9 +115,9 @@ async def find_best_rate(address: str, seconds: float) -> float:
     return answers[ACKNOWLEDGED] / (time.monotonic() - began)
 
 
-async def offer(addresses: list[str], rate: float, seconds: float, answers: Counter[str]) -> float:
+async def offer(pools: list[Pool], rate: float, seconds: float, answers: Counter[str]) -> float:
     """Send requests at a rate, and await all answers. Return the rate of the acknowledged ones."""
-    pools, began = [Pool(address, answers) for address in addresses], time.monotonic()
+    began = time.monotonic()
     async with asyncio.TaskGroup() as calls:
         for number, pool in zip(range(int(rate * seconds)), itertools.cycle(pools)):
             await asyncio.sleep(began + number / rate - time.monotonic())
@@ -181,7 +182,11 @@ class OverloadPhase:
             calm_seconds = min(CALM_SECONDS, self.seconds)
             outcome.best_rate = asyncio.run(find_best_rate(leader.client_address, calm_seconds))
             before, term = clerk.increment(KEY), _term(cluster)
-            addresses, rate = [*cluster.servers, proxy], FACTOR * outcome.best_rate
-            outcome.rate = asyncio.run(offer(addresses, rate, self.seconds, outcome.answers))
+            pools = [Pool(server, outcome.answers) for server in cluster.servers]
+            # The proxy retries a refused request without a timeout, so it may answer only after the overload.
+            pools.append(Pool(proxy, outcome.answers, self.seconds + PATIENCE_SECONDS))
+            outcome.rate = asyncio.run(
+                offer(pools, FACTOR * outcome.best_rate, self.seconds, outcome.answers)
+            )
             outcome.applied = clerk.increment(KEY) - before - 1
             outcome.elections = _term(cluster) - term
