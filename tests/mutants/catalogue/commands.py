@@ -1,7 +1,7 @@
 """Commands that crash or hang every node, or make nodes diverge (rules S4, S5)."""
 
 from fuzz.sizes.campaign import SHORT_SEEDS
-from mutants.catalogue.mutant import ANY_COMMAND, fuzzed, mutant
+from mutants.catalogue.mutant import MANY_COMMANDS, fuzzed, mutant
 
 _SPINNING_READ = (
     "kv.apply.execution:Execution._run_uncommon",
@@ -26,10 +26,9 @@ COMMANDS = (
     mutant(
         "a blocking read after a transaction hangs its node",
         "S5",
-        300,
+        40,
         _SPINNING_READ,
-        focus=ANY_COMMAND,
-        first=211,
+        focus=MANY_COMMANDS,
     ),
     fuzzed(
         "a new consumer counts in the size of its stream only after a restart",

@@ -1,6 +1,6 @@
 """The state machine: determinism, write budget, digest and work in steps (rules S4, S5, S8, P8, R6)."""
 
-from mutants.catalogue.mutant import LONG_READS, SUSPENDED_READS, mutant, scripted
+from mutants.catalogue.mutant import CHECKPOINTED_READS, LONG_READS, SUSPENDED_READS, mutant, scripted
 
 MACHINE = (
     mutant(
@@ -59,10 +59,9 @@ MACHINE = (
     mutant(
         "a read view sees later checkpoints",
         "R6",
-        10,
+        100,
         ("kv.store.store_view:StoreView.__init__", "live.base.view()", "live.base"),
-        focus=LONG_READS,
-        first=117,
+        focus=CHECKPOINTED_READS,
     ),
     scripted(
         "all long reads take memory at once",

@@ -99,12 +99,16 @@ BULK = {"bulk": True, "types": False, "nodes": 3, "small_checkpoints": True}
 """Thousands of keys that are created, expired and deleted."""
 ANY_COMMAND = {"any_command": True, "types": False, "nodes": 1}
 """Any command of the command table, on a single node."""
+MANY_COMMANDS = structs.asdict(FaultPlan(any_command=True, nodes=1, proxy_only=True, length=10))
+"""The same without faults, so that hundreds of them get a reply."""
 AT_REST = structs.asdict(FaultPlan(proxy_only=True, pauses=30.0, transfers=30.0, resets=30.0))
 """A cluster without clients, whose nodes sleep between faults."""
 LONG_READS = {"long_reads": 0.5}
 """Half of all reads run on read views."""
 SUSPENDED_READS = structs.asdict(FaultPlan(long_reads=0.5, slow_commands=0.02, scaled_limits=True))
 """Read views that stay open while a healthy cluster writes."""
+CHECKPOINTED_READS = SUSPENDED_READS | {"small_checkpoints": True, "nodes": 1, "proxy_only": True}
+"""The same on a single node, which makes checkpoints meanwhile."""
 PROXY = {
     "proxy": True,
     "proxy_only": True,
@@ -153,7 +157,9 @@ FOCUSES = {
     "feeds": FEEDS,
     "bulk": BULK,
     "any command": ANY_COMMAND,
+    "many commands": MANY_COMMANDS,
     "long reads": LONG_READS,
+    "checkpointed reads": CHECKPOINTED_READS,
     "suspended reads": SUSPENDED_READS,
     "at rest": AT_REST,
     "leases": LEASES,

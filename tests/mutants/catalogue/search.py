@@ -12,16 +12,16 @@ SEARCH_BUGS = (
         ("kv.search.queries.evaluation.postings:Window.positions", " & live[slots]", ""),
         focus=SEARCHES,
     ),
-    mutant(
+    fuzzed(
         "scores leave out the words of unconverted documents",
         "X2",
-        30,
+        60,
         (
             "kv.search.queries.evaluation.selection:Selection._gather_statistics",
             "rows(self._unconverted)",
             "rows(NO_NUMBERS)",
         ),
-        focus=SEARCHES,
+        target="searches",
     ),
     fuzzed(
         "a search misses the merged postings of a half-merged segment",
