@@ -11,6 +11,7 @@ import pytest
 
 from balsadb.client.tools.ask import ask, pairs
 from balsadb.errors import ClientError
+from balsadb.redis import Redis
 from balsadb.sim.checkers.ledger import check_ledger
 from balsadb.sim.checkers.linearizability import CheckResult, check
 from balsadb.testing import LocalCluster
@@ -252,3 +253,14 @@ def test_a_rolling_restart_under_load_costs_no_client_an_error(cluster):
             errors += appender.errors
         assert all(appender.acknowledged for appender in appenders)
     assert errors == []
+
+
+def test_an_idle_subscriber_follows_when_its_only_node_is_replaced():
+    with LocalCluster(nodes=1) as cluster, Redis(cluster.servers[0]) as client, client.pubsub() as subscriber:
+        subscriber.subscribe("news")
+        assert subscriber.get_message(timeout=WAIT_SECONDS)["type"] == "subscribe"
+        node = cluster.join(2)
+        balsadb(cluster, "member", "replace", "1", f"2={node.peer_address},{node.client_address}")
+        cluster.wait_leader(other_than=1)
+        ask(parse_address(node.client_address), ["PUBLISH", "news", "moved"], WAIT_SECONDS)
+        assert subscriber.get_message(timeout=WAIT_SECONDS)["data"] == b"moved"

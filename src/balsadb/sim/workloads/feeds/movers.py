@@ -128,12 +128,15 @@ class _Site:
         self.scheduler = world.scheduler
         self.connections = world.connections
         self.healthy = False
+        self.aliases: dict[NodeId, NodeId] = {}
+        """Removed servers whose addresses now lead to a member."""
         self._world = world
         self._listeners = listeners
 
     @property
     def servers(self) -> Mapping[NodeId, Accepting]:
-        return {node: _Door(node, server, self._listeners) for node, server in self._world.servers.items()}
+        doors = {node: _Door(node, server, self._listeners) for node, server in self._world.servers.items()}
+        return doors | {node: doors[member] for node, member in self.aliases.items()}
 
 
 class Mover(Visitor):
@@ -188,12 +191,25 @@ class Mover(Visitor):
             self._sockets.wake()
         self.begin()
 
+    def _redirect_if_stranded(self) -> None:
+        """Point its addresses at a member, as an operator would, if it knows only removed servers.
+
+        A simulated server that was removed accepts no connection, so it can't name its successors.
+        """
+        views = [server.replica.configuration for server in self._world.servers.values() if server.replica]
+        newest = max(views, key=lambda view: len(view.removed), default=None)
+        known = {node for _, node in [*self._addresses, *self._cluster.root.members]}
+        if newest is not None and known <= set(newest.removed):
+            self._site.aliases = dict.fromkeys(known, newest.voters[0])
+
     @property
     def waiting(self) -> bool:
         """Whether a message is still to come, so that a missed last one keeps the run from settling."""
         return any(subscription.is_behind for subscription in self._subscriptions.values())
 
     def _advance(self, finished: list[Call]) -> None:
+        if self.stopped:
+            self._redirect_if_stranded()
         connection = self._connection
         connection.advance(self._loop.time())
         for frame in connection.take_ready():
