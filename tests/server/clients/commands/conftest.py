@@ -68,6 +68,11 @@ class FakeRegistry:
         self.hidden: set[bytes] = set()
         """Keys to which no client has the right."""
         self.pause = Pause(SimpleNamespace(), lambda: 0)
+        self.clock = SimpleNamespace(monotonic_ms=lambda: 0)
+        confirmation = SimpleNamespace(offer=lambda addresses: None, tell_term=lambda client, now_ms: 7)
+        self.replica = SimpleNamespace(
+            queues=SimpleNamespace(reads=SimpleNamespace(confirmation=confirmation))
+        )
 
     def clients(self) -> Sequence[ClientState]:
         return self._node.connections
@@ -126,7 +131,15 @@ class FakeNode:
         self.registry = FakeRegistry(self)
         self.events = 0
         self.cluster_settings = DEFAULT_SETTINGS
-        self.shards = SimpleNamespace(ownership=UNSPLIT)
+        self.shards = SimpleNamespace(
+            ownership=UNSPLIT,
+            refusal=None,
+            directory=list,
+            lineage=list,
+            report=bytes,
+            crossings={},
+            slot_traffic=SimpleNamespace(seen={}),
+        )
 
     def becomes(self, **changes: Any) -> None:
         """Change facts of the node."""

@@ -72,3 +72,11 @@ def test_commands_of_the_largest_size_are_answered(client, node):
             [name, *[b"x"] * 65_000],
         ):
             encode_reply(run(client, node, argv), False)
+
+
+@pytest.mark.parametrize("name", SINGLE)
+def test_every_subcommand_is_answered(client, node, name):
+    """Random input rarely meets a subcommand with the right number of arguments."""
+    for subcommand in COMMANDS[name].subcommands:
+        for count in range(4):
+            encode_reply(run(client, node, [name, subcommand.name, *[b"1"] * count]), False)
