@@ -30,6 +30,7 @@ def no_variables(monkeypatch):
 @pytest.fixture
 def run(capsysbinary, monkeypatch):
     """Run a command line; return status, standard output and standard error."""
+    monkeypatch.setattr("signal.signal", lambda number, handler: None)  # `demo` would keep pytest's Ctrl-C
 
     def run(*arguments):
         status = 0
