@@ -54,7 +54,7 @@ def caller(kind, servers, login=""):
             is_async = kind in ("Clerk", "balsadb.redis.asyncio")
             return run(awaited(name, *words)) if is_async else getattr(client, name)(*words)
 
-        stack.callback(call, "aclose" if kind == "balsadb.redis.asyncio" else "close")
+        stack.callback(call, "aclose" if hasattr(client, "aclose") else "close")  # redis-py 5.0.0 has none
         yield call
 
 

@@ -110,7 +110,8 @@ def test_a_watch_holds_as_long_as_its_connection(client, node, event):
 
 @pytest.mark.slow
 def test_a_dry_run_keeps_the_watches(client, node):
-    connection = client.connection_pool.get_connection()
+    pool = client.connection_pool
+    connection = pool.get_connection("WATCH") if redis.VERSION < (5, 3) else pool.get_connection()
 
     def ask(line):
         connection.send_command(*line.split())

@@ -41,8 +41,9 @@ PLAIN = [
     ("LRANGE", "l", 0, -1),
     ("ZRANGE", "z", 0, -1, "WITHSCORES"),
     ("EVAL", "redis.setresp(3) return {false, redis.call('INCR', KEYS[1]), {ok='ä'}}", 1, "n"),
-    ("EVAL", "redis.setresp(3) return false", 0),
 ]
+if redis.VERSION >= (6,):  # with hiredis, redis-py 5.0 waits forever at this reply
+    PLAIN.append(("EVAL", "redis.setresp(3) return false", 0))
 UNUSUAL = [("INCR", "a"), ("GET", "z"), ("GET",), ("EVALSHA", "0" * 40, 0), ("NOSUCH", "a")]
 
 
