@@ -123,6 +123,7 @@ def add_what_macos_has():
     ctypes.CDLL.proc_pid_rusage = footprint
     fcntl.F_FULLFSYNC = F_FULLFSYNC
     fcntl.fcntl = control
+    os.process_cpu_count = os.cpu_count
     resource.getrusage = usage_in_bytes
     select.POLLHUP |= select.POLLRDHUP
     socket.TCP_KEEPALIVE = socket.TCP_KEEPIDLE
