@@ -15,8 +15,8 @@ All times are CPU times of a system's own processes.
 * Indexing stores batches of 200 passages durably into existing indexes. It includes background work and a
   final checkpoint, as well as SQLite's `optimize`, PostgreSQL's `VACUUM ANALYZE` and tantivy's merges.
 * The peers stem English words, unlike BalsaDB also in a phrase, and do not count a ranked query's matches.
-  SQLite and PostgreSQL have 256 MiB of cache, like the node. PostgreSQL has a GIN index on a stored
-  `tsvector`. It ranks by `ts_rank`, and the others by BM25.
+  SQLite and PostgreSQL have 256 MiB of cache, and the node its default of up to 1 GiB. PostgreSQL has a GIN
+  index on a stored `tsvector`. It ranks by `ts_rank`, and the others by BM25.
 
 The exit status is 1 if a tag's count or the newest ten are wrong, if the matches or the best ten differ too
 much between the systems, or if a question is not quicker than in both SQLite and PostgreSQL.

@@ -29,7 +29,7 @@ POSTGRES = "PostgreSQL"
 TANTIVY = "tantivy"
 BEST = 10
 CACHE_MIB = 256
-"""The default of a node, which SQLite and PostgreSQL get too."""
+"""Of SQLite and PostgreSQL. It is the least that a node has by default."""
 
 
 class Engine(ABC):
