@@ -105,6 +105,22 @@ def test_a_standby_that_has_caught_up_stays_a_learner_and_gets_entries_once_a_ti
     assert [len(message.entries) for message in rig.sent if isinstance(message, Append)] == [3]
 
 
+def test_entries_that_a_full_window_has_held_back_follow_the_acknowledgement_and_not_the_next_tick():
+    rig = leader_with_standby()
+    for _ in range(50):
+        acknowledge(rig)
+        rig.tick()
+    peer = rig.node.core.state.progress[4]
+    while peer.next > rig.node.last_index:
+        rig.submit("a")
+        rig.tick()
+    assert peer.spared
+    rig.sent.clear()
+    rig.replica.step(AppendResponse(4, 1, rig.node.term, peer.next - 1))
+    rig.turn()
+    assert [len(message.entries) for message in rig.sent if isinstance(message, Append)] == [1]
+
+
 def test_no_write_waits_for_a_standby_that_is_behind():
     rig = leader_with_standby()
     rig.replica.step(ApplyReport(4, 1, rig.node.term, boot=1, sequence=1, commit=1_000, disk_behind=True))

@@ -194,7 +194,12 @@ def flush(core: Core, leader: Leader) -> None:
     shared: dict[Index, tuple[tuple[bytes, ...], int]] = {}
     races = last >= leader.race_index
     for peer in leader.peers:
-        if peer.spared and not (to_spared or (races and peer.votes) or peer.id in leader.notify):
+        if peer.spared and not (
+            to_spared
+            or (races and peer.votes)
+            or peer.id in leader.notify
+            or (peer.next <= leader.late_index and peer.id in core.configuration.standbys)
+        ):
             continue
         if peer.next <= last or (peer.pace is Pace.PROBE and not peer.probe_sent):
             _send_appends(core, leader, peer, shared)

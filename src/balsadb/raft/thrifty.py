@@ -18,6 +18,7 @@ all followers.
 A follower that dies or slows down thus delays commits by two ticks, until a spared one replaces it. Safety is
 unaffected: a commit still needs a majority. A follower is not spared while its own clients wait for it, while
 it is being probed, or during a leadership transfer. A standby takes part in no race, and stays spared.
+Entries that did not fit into its window at a tick follow once the window opens, so that it can catch up.
 """
 
 from __future__ import annotations
