@@ -29,3 +29,10 @@ def url(cluster):
     with Redis.from_url(url) as client:
         client.flushall()
     return url
+
+
+@pytest.fixture
+def own_url():
+    """Of a new node, for counting log entries. The shared log grows as old sessions expire."""
+    with LocalCluster(nodes=1) as cluster:
+        yield "balsadb://" + cluster.servers[0]

@@ -340,11 +340,11 @@ def test_a_message_is_requeued_at_the_first_attempt_beside_busy_workers(kombu, u
 
 
 @pytest.mark.parametrize(("rule", "prefix"), [("+eval", ""), ("+eval", "shop:"), ("-eval", "")])
-def test_a_worker_that_stops_requeues_its_messages_in_batches(kombu, url, rule, prefix, monkeypatch):
+def test_a_worker_that_stops_requeues_its_messages_in_batches(kombu, own_url, rule, prefix, monkeypatch):
     monkeypatch.setattr("balsadb.redis.kombu.unacked.BATCH", 40)
     options = {"global_keyprefix": prefix}
-    as_worker = url.replace("//", "//worker:secret@")
-    with Redis.from_url(url) as client:
+    as_worker = own_url.replace("//", "//worker:secret@")
+    with Redis.from_url(own_url) as client:
         client.execute_command("ACL SETUSER worker reset on >secret ~* &* +@all", rule)
         with kombu.Connection(as_worker, transport_options=options) as connection:
             queue = connection.SimpleQueue("held")
@@ -355,7 +355,7 @@ def test_a_worker_that_stops_requeues_its_messages_in_batches(kombu, url, rule, 
         entries = client.info()["raft_commit_index"] - before
         assert client.hlen(f"{prefix}unacked") == 0
     assert entries < 50 or rule == "-eval"
-    with kombu.Connection(url, transport_options=options) as connection:
+    with kombu.Connection(own_url, transport_options=options) as connection:
         queue = connection.SimpleQueue("held", no_ack=True)
         assert sorted(queue.get(timeout=10).payload for _ in range(100)) == list(range(100))
         with pytest.raises(Empty):

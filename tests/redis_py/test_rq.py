@@ -51,16 +51,19 @@ def working(url, kind, *options):
 
 
 @pytest.mark.parametrize(("kind", "most"), [("SimpleWorker", 10), ("Worker", 13)])
-def test_a_job_takes_few_log_entries(queue, cluster, url, kind, most):
+def test_a_job_takes_few_log_entries(own_url, kind, most):
+    require_package("rq")
+
     def entries(jobs):
-        before = leader.info("raft")["raft_commit_index"]
+        before = client.info("raft")["raft_commit_index"]
         queued = [queue.enqueue("os.getpid") for _ in range(jobs)]
-        with working(url, kind, "--burst", "--name", f"for-{jobs}") as process:
+        with working(own_url, kind, "--burst", "--name", f"for-{jobs}") as process:
             assert process.wait(120) == 0
         assert {job.get_status() for job in queued} == {"finished"}
-        return leader.info("raft")["raft_commit_index"] - before
+        return client.info("raft")["raft_commit_index"] - before
 
-    with redis.Redis.from_url(f"redis://{cluster.nodes[cluster.leader()].client_address}") as leader:
+    with Redis.from_url(own_url) as client:
+        queue = importlib.import_module("rq").Queue(connection=client)
         start = entries(1)
         assert round((entries(21) - start) / 20) <= most
 
