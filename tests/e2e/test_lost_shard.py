@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import shutil
+import threading
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 import pytest
 import redis
 
 from balsadb import BlockingClerk
+from balsadb.errors import UsageError
+from balsadb.storage.backup.into_shard import writing_first_state
+from balsadb.storage.directory.datadir import FIRST_STATE_TEMPORARY
+from balsadb.storage.io.files import OsFiles
 from balsadb.testing import LocalCluster, free_ports
 from e2e.splits import fill, restored, split
 from e2e.test_backup import balsadb, succeed
@@ -67,6 +72,49 @@ def test_a_lost_shard_starts_empty_and_its_old_nodes_never_serve_again(tmp_path)
 
         wait_until(have_joined, 90, "the old nodes to join")
         assert (cache.nodes[2].data_dir / "former/META").exists()
+
+
+@pytest.mark.extra
+def test_a_node_that_starts_while_its_shard_is_being_abandoned_waits_for_the_command(tmp_path):
+    with LocalCluster(1) as home, BlockingClerk(home.servers, db=1, timeout=60) as clerk:
+        cache = split(home, "cache", 1)
+        node = cache.nodes[1]
+        lose(cache, tmp_path)
+
+        def start_while_locked() -> None:
+            node.log_path.unlink()
+            with closing(OsFiles().lock(f"{node.data_dir}/LOCK")):
+                cache.start()
+                wait_until(lambda: "another process" in node.log_tail(), 60, "the node to meet the lock")
+
+        start_while_locked()  # the command is writing the first state
+        wait_until(lambda: "has no data" in node.log_tail() or not node.running, 60, "the node to go on")
+        assert node.running, node.log_tail()
+
+        cache.kill()
+        abandon(home, "cache")
+        start_while_locked()  # it has just published it
+        cache.wait_ready()
+        clerk.put(KEY, "new")
+        assert clerk.get(KEY) == b"new"
+
+
+def test_the_command_waits_for_a_node_that_tries_its_directory(tmp_path):
+    trying = threading.Timer(0.2, OsFiles().lock(f"{tmp_path}/LOCK").close)
+    trying.start()
+    with writing_first_state(OsFiles(), str(tmp_path), None):
+        assert (tmp_path / FIRST_STATE_TEMPORARY).exists()
+    trying.join()
+
+
+def test_the_command_refuses_a_directory_that_stays_locked(tmp_path, monkeypatch):
+    monkeypatch.setattr("balsadb.storage.backup.into_shard.LOCK_SECONDS", 0.1)
+    with (
+        closing(OsFiles().lock(f"{tmp_path}/LOCK")),
+        pytest.raises(UsageError, match="another process uses"),
+        writing_first_state(OsFiles(), str(tmp_path), None),
+    ):
+        pass
 
 
 @pytest.mark.extra

@@ -10,7 +10,8 @@ from __future__ import annotations
 import os.path
 from collections.abc import Callable, Sequence
 
-from balsadb.errors import StorageError, UsageError
+from balsadb.errors import StorageError
+from balsadb.storage.io.files import InUseError
 
 SECTOR = 512
 
@@ -121,7 +122,7 @@ class MemoryFiles:
 
     def lock(self, path: str) -> MemoryLock:
         if path in self.locks:
-            raise UsageError(f"another process uses {os.path.dirname(path)}")
+            raise InUseError(f"another process uses {os.path.dirname(path)}")
         self.locks.add(path)
         return MemoryLock(self.locks, path)
 

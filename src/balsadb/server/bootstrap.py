@@ -15,7 +15,6 @@ refuses the directory, or has removed its id, the node sets the directory aside 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Coroutine
 from typing import Any, Final
 
@@ -35,7 +34,7 @@ from balsadb.shards.reports import ABANDONED_REASON
 from balsadb.storage.directory import former
 from balsadb.storage.directory.first_state import has_first_state, take_first_state
 from balsadb.storage.directory.meta import Meta
-from balsadb.storage.io.files import OsFiles
+from balsadb.storage.io.files import InUseError, OsFiles
 
 LOOK_SECONDS: Final = 1.0
 REFUSED_LOOKS: Final = 5
@@ -48,6 +47,9 @@ TAKEN_OVER: Final = (
     "directory; see docs/standby.md"
 )
 """As a voter far from the new leader, it would slow the writes, and stop them whenever the link fails."""
+IN_USE: Final = (
+    "another process, such as balsadb shard abandon, uses the data directory; waiting until it has finished"
+)
 
 
 class Bootstrap:
@@ -71,7 +73,14 @@ class Bootstrap:
         """
         reporting = asyncio.create_task(systemd.report(lambda: self._discovery.waits_for), name="systemd")
         try:
-            return await self._identify()
+            while True:
+                try:
+                    return await self._identify()
+                except InUseError:
+                    if self._config.shard is None:
+                        raise
+                    self._discovery.tell(IN_USE)
+                await asyncio.sleep(LOOK_SECONDS / 4)
         finally:
             reporting.cancel()
 
@@ -124,12 +133,8 @@ class Bootstrap:
         return has_first_state(self._config.data_dir, self._files)
 
     async def _await_first_state(self) -> None:
-        while True:
+        while not self._has_first_state():  # noqa: ASYNC110
             await asyncio.sleep(LOOK_SECONDS / 4)
-            if self._has_first_state():
-                with contextlib.suppress(UsageError):  # the command that wrote it still has the lock
-                    self._files.lock(f"{self._config.data_dir}/LOCK").close()
-                    return
 
     async def watch(self, node: Node) -> str:
         """Wait until the cluster rejects the node's data directory, and return why."""

@@ -16,7 +16,8 @@ import os.path
 import random
 from collections.abc import Callable, Sequence
 
-from balsadb.errors import StorageError, UsageError
+from balsadb.errors import StorageError
+from balsadb.storage.io.files import InUseError
 
 SECTOR_BYTES = 512
 """The unit that a disk writes atomically."""
@@ -191,7 +192,7 @@ class Disk:
     def lock(self, path: str) -> DiskLock:
         """Lock a path; see `Files`."""
         if path in self._locked:
-            raise UsageError(f"another process uses {os.path.dirname(path)}")
+            raise InUseError(f"another process uses {os.path.dirname(path)}")
         self._locked.add(path)
         return DiskLock(self._locked, path)
 

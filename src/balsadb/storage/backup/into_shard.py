@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os.path
 import shutil
+import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -17,8 +18,12 @@ from balsadb.storage.backup.file import Summary
 from balsadb.storage.backup.restore import check_room, fill, hand_over, has_records, metadata_of
 from balsadb.storage.directory.datadir import FIRST_STATE, FIRST_STATE_TEMPORARY, check_name, check_ours
 from balsadb.storage.directory.first_state import with_data
-from balsadb.storage.io.files import Files
+from balsadb.storage.io.files import Files, InUseError, Lock
 from balsadb.storage.state.rocksdb import StateDirectory, StateStore, make_durable
+
+LOCK_SECONDS: Final = 2.0
+"""How long to wait for the directory, which a starting node locks for a moment to try its disk."""
+PAUSE_SECONDS: Final = 0.05
 
 
 class Source(NamedTuple):
@@ -83,7 +88,7 @@ class FirstState:
 def writing_first_state(files: Files, directory: str, source: Source | None) -> Iterator[FirstState]:
     """Lock a data directory, and yield an unfinished first state in it. Delete it unless it is published."""
     work = f"{directory}/{FIRST_STATE_TEMPORARY}"
-    with closing(files.lock(f"{directory}/LOCK")):
+    with closing(_lock(files, directory)):
         hand_over(directory, "LOCK")
         shutil.rmtree(work, ignore_errors=True)
         check_target(files, directory, source)
@@ -91,3 +96,14 @@ def writing_first_state(files: Files, directory: str, source: Source | None) -> 
             yield FirstState(files, directory, source)
         finally:
             shutil.rmtree(work, ignore_errors=True)
+
+
+def _lock(files: Files, directory: str) -> Lock:
+    deadline = time.monotonic() + LOCK_SECONDS
+    while True:
+        try:
+            return files.lock(f"{directory}/LOCK")
+        except InUseError:
+            if time.monotonic() >= deadline:
+                raise
+        time.sleep(PAUSE_SECONDS)

@@ -27,6 +27,10 @@ UNKNOWN_FREE_BYTES: Final = 1 << 50
 """The free space of a file system that reports no size, such as ramfs and some FUSE file systems."""
 
 
+class InUseError(UsageError):
+    """Another process holds the lock of a directory."""
+
+
 def free_bytes(path: str) -> int:
     """Return the space that an unprivileged process may still use on the file system of `path`."""
     volume = shutil.disk_usage(path)
@@ -95,7 +99,7 @@ class Files(Protocol):
         """Sync a directory, which makes file creations, renames and removals in it durable."""
 
     def lock(self, path: str) -> Lock:
-        """Lock a file exclusively, creating it. Raises UsageError if another process holds the lock."""
+        """Lock a file exclusively, creating it. Raises InUseError if another process holds the lock."""
 
 
 class OsFiles:
@@ -174,7 +178,7 @@ class OsFiles:
             raise failure("sync", path, error) from error
 
     def lock(self, path: str) -> Lock:
-        """Lock a file exclusively, creating it. Raises UsageError if another process holds the lock."""
+        """Lock a file exclusively, creating it. Raises InUseError if another process holds the lock."""
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except OSError as error:
@@ -184,7 +188,7 @@ class OsFiles:
         except OSError as error:
             os.close(descriptor)
             if error.errno in (errno.EAGAIN, errno.EACCES):
-                raise UsageError(
+                raise InUseError(
                     f"another process uses {os.path.dirname(path)}; stop it, or choose another --data-dir"
                 ) from error
             raise failure("lock", path, error) from error
