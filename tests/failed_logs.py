@@ -3,6 +3,8 @@
 Every `LocalCluster` that is closed during a test, also in a subprocess, copies its logs into a directory of
 that test. It is kept if the test fails. So is that of the last test of a file with a failure, since a cluster
 that the file's tests share is closed after the last of them.
+
+The report of the failure shows how the logs end, because CI may keep only its output.
 """
 
 from __future__ import annotations
@@ -18,6 +20,10 @@ from pathlib import Path
 import pytest
 
 from balsadb.testing import KEEP_LOGS
+
+LOGS_SHOWN = 12
+LINES_SHOWN = 2
+COLUMNS_SHOWN = 400
 
 
 def directory_name(test: str) -> str:
@@ -62,7 +68,16 @@ class FailedLogs:
             own = (getattr(item, "funcargs", None) or {}).get("tmp_path")
             if own is not None:  # for servers that were started otherwise, or never closed
                 self._copy_logs_below(own)
+            if ends := self._describe_ends():
+                report.sections.append(("The ends of the servers' logs", ends))
         return report
+
+    def _describe_ends(self) -> str:
+        return "\n".join(
+            f"{log.relative_to(self._logs)}: {line[:COLUMNS_SHOWN]}"
+            for log in sorted(self._logs.rglob("*.log"))[:LOGS_SHOWN]
+            for line in log.read_text(errors="replace").splitlines()[-LINES_SHOWN:]
+        )
 
     def _copy_logs_below(self, top: Path) -> None:
         for folder, _, names in os.walk(top):

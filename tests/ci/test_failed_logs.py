@@ -58,5 +58,7 @@ def test_own_shared_and_other_servers_logs_are_kept(tmp_path):
     )
     assert "1 failed, 2 passed" in done.stdout, done.stdout + done.stderr
     assert f"servers are in {tmp_path / 'kept'}" in done.stdout
+    assert "node-1.log: closed before the report" in done.stdout
+    assert "other.log: started by hand" in done.stdout
     kept = {log.read_text() for log in (tmp_path / "kept").rglob("*.log")}
     assert kept == {"shared", "started by hand", "closed before the report"}
