@@ -9,8 +9,10 @@ from balsadb.client.tools.contact import Contact
 from balsadb.migration.live import importing
 from balsadb.migration.live.login import Login
 from balsadb.migration.live.source import Source
+from balsadb.migration.live.standstill import position_of
 from balsadb.migration.selection import EVERYTHING
 from balsadb.migration.target import Target
+from kit.waiting import wait_until
 
 PATIENCE_SECONDS = 120.0
 
@@ -30,6 +32,11 @@ def fill(client, size):
     pipeline.execute()
     client.xgroup_create("stream", "group", 0)
     client.xreadgroup("group", "reader", {"stream": ">"}, count=size // 2)
+
+
+def wait_for_a_count(client):
+    """Wait out the time after a server's last save or its start, in which its count proves nothing."""
+    wait_until(lambda: position_of(client.info()).changes is not None, PATIENCE_SECONDS)
 
 
 def port_of(client):

@@ -29,8 +29,8 @@ from e2e.migration.migrating import (
     run,
     url_of,
     url_without,
+    wait_for_a_count,
 )
-from kit.waiting import wait_until
 from real_redis import real_redis
 
 MANY = 300
@@ -116,7 +116,7 @@ def test_clients_go_on_meanwhile(cluster, old, new):
 def test_a_switchover_copies_the_last_changes_and_compares_once(cluster, old, new):
     fill(old, 20)
     old.mset({f"early {number}": "1" for number in range(1_000)})
-    wait_until(lambda: old.time()[0] > old.info()["rdb_last_save_time"], PATIENCE_SECONDS)
+    wait_for_a_count(old)
     with following(cluster, old) as process:
         dumps = old.info("commandstats")["cmdstat_dump"]["calls"]
         old.mset({f"late {number}": "1" for number in range(10_000)})

@@ -18,7 +18,15 @@ from balsadb.migration.selection import Selection
 from balsadb.migration.target import Target
 from balsadb.testing import LocalCluster
 from e2e.migration.contents import contents, raw
-from e2e.migration.migrating import PATIENCE_SECONDS, ends, import_, port_of, url_of, url_without
+from e2e.migration.migrating import (
+    PATIENCE_SECONDS,
+    ends,
+    import_,
+    port_of,
+    url_of,
+    url_without,
+    wait_for_a_count,
+)
 from e2e.migration.sources import Redis, replica_of
 from e2e.migration.test_sources import ending, in_step
 from installed import require
@@ -59,11 +67,6 @@ def after_each_comparison(monkeypatch, action, times=None):
     return results
 
 
-def wait_for_a_count(client):
-    """Wait out the second of a server's last save or its start, in which its count proves nothing."""
-    wait_until(lambda: client.time()[0] > client.info()["rdb_last_save_time"], PATIENCE_SECONDS)
-
-
 @contextmanager
 def source_at(url):
     with closing(Source(Login.of(url), PATIENCE_SECONDS)) as source:
@@ -95,6 +98,15 @@ def test_a_servers_count_moves_with_every_kind_of_write_and_not_with_expiry(tmp_
         for _ in range(2):  # in the second of that save, and later
             assert motion(lambda: (client.incr("a"), client.save())) is Motion.UNKNOWN
             wait_for_a_count(client)
+
+
+def test_a_save_hides_no_write_in_the_first_moment_in_which_the_count_is_trusted(old):
+    with source_at(url_of(old)) as source:
+        for _ in range(4):
+            while (before := source.positions()[0]).changes is None:
+                pass
+            old.pipeline(transaction=False).incr("a").save().execute()
+            assert source.positions()[0].motion_since(before) is Motion.UNKNOWN
 
 
 def test_one_comparison_is_enough_if_the_count_stands_still(cluster, old, new, monkeypatch):

@@ -7,6 +7,8 @@ from typing import Final, NamedTuple
 
 _UNCOUNTED: Final = "rdb_last_save_time", "evicted_keys", "expired_subkeys", "expired_fields"
 """Fields of INFO that change when a save resets Redis' count, or when data goes without a client's write."""
+_CLOCK_LAG_US: Final = 500_000
+"""Redis dates a save by a coarse clock, which runs behind `server_time_usec`, usually by milliseconds."""
 
 
 class Motion(IntEnum):
@@ -44,6 +46,6 @@ def position_of(info: dict[str, str]) -> Position:
     # a further save in the same second would reset the count unnoticed.
     if changes is None or info.get("role") != "master":
         return Position(None)
-    if now_us // 1_000_000 <= int(info.get("rdb_last_save_time", now_us)):
+    if (now_us - _CLOCK_LAG_US) // 1_000_000 <= int(info.get("rdb_last_save_time", now_us)):
         return Position(None)
     return Position(int(changes), tuple(map(info.get, _UNCOUNTED)), counts_only_writes=True)
