@@ -142,10 +142,29 @@ def test_a_clerk_hears_of_the_keys_that_its_user_may_read_at_every_node(cluster)
             await admin.put("w:all:last", "secret")
             async with asyncio.timeout(30):
                 ends = await asyncio.gather(*readers, return_exceptions=True)
-        assert [type(end) for end in ends] == [CommandError] * 3
+        # The deletion finds a Clerk's request waiting at its node, or overtakes it.
+        assert {(type(end), end.code) for end in ends} <= {
+            (CommandError, "NOPERM"),
+            (AuthenticationError, "NOAUTH"),
+        }
         assert all(heard.empty() for heard in queues)
 
     asyncio.run(play())
+
+
+def test_a_watch_whose_user_is_deleted_between_two_requests_hears_no_more(cluster):
+    with (
+        BlockingClerk(cluster.servers, password=ADMIN) as admin,
+        BlockingClerk(cluster.servers, username="idle", password="i") as clerk,
+    ):
+        admin.execute("ACL", "SETUSER", "idle", "on", ">i", "+get", "+hello", "~i:*")
+        changes = iter(clerk.watch("i:", since=admin.revision()))
+        admin.put("i:first", "open")
+        assert next(changes).key == b"i:first"
+        admin.execute("ACL", "DELUSER", "idle")
+        admin.put("i:last", "secret")
+        with pytest.raises(CommandError, match=r"^(NOAUTH|NOPERM the user was deleted)"):
+            next(changes)
 
 
 def test_all_nodes_hold_the_same_users_also_after_a_start(cluster):
